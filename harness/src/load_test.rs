@@ -2,7 +2,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::{self, Display};
-use std::ops::RangeInclusive;
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -11,12 +10,14 @@ use std::time::Duration;
 use queuebench_harness::handler::{Function, Job};
 use queuebench_harness::messages::MakeBody;
 use queuebench_harness::user_code::{self, AnyStore, FaultFunction, Store};
+use toml::Value;
 
 use crate::cli::flags;
-use crate::envelope::Stamp;
 use crate::queue::client::Client;
+use crate::run::experiment::assignment::{Assignment, Origin};
 use crate::run::experiment::caller::Caller;
-use crate::run::experiment::options::parse_trials;
+use crate::run::experiment::key_flags::{KeyFlag, quantity, within};
+use crate::run::experiment::scenario::Scenario;
 use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
 use crate::subject::Backend;
@@ -42,6 +43,9 @@ use turn::Turn;
 
 /// Well below the 30 s after which most brokers give an unacknowledged job to another worker.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The keys that need a handler.
+const MAX_ATTEMPTS: &str = "consumer.max_attempts";
+const BACKOFF: &str = "consumer.backoff";
 
 /// A load, the systems that get it, and what must pass.
 ///
@@ -221,19 +225,17 @@ impl LoadTest {
 
     /// How fast messages are due, like `"500/s"`.
     pub fn rate(self, rate: impl AsRef<str>) -> Self {
-        self.parse("rate", rate.as_ref(), |request, rate| request.options.load.rate = Some(rate))
+        self.key_flag("rate", rate.as_ref())
     }
 
     /// The length of each measured phase, like `"8s"`.
     pub fn duration(self, span: impl AsRef<str>) -> Self {
-        self.parse("duration", span.as_ref(), |request, span| {
-            request.options.load.shape.duration = Some(span)
-        })
+        self.key_flag("duration", span.as_ref())
     }
 
     /// The size of a message, like `"2KiB"`. A profile can take payloads from a file or a trace instead.
     pub fn payload(self, size: impl AsRef<str>) -> Self {
-        self.parse("payload", size.as_ref(), |request, size| request.options.load.shape.payload = Some(size))
+        self.key_flag("payload", size.as_ref())
     }
 
     /// Makes the body of each message from its number, which the handler gets as [`Job::id`].
@@ -256,38 +258,32 @@ impl LoadTest {
     /// NATS, Kafka, RabbitMQ and Redis can do that. So can a [`Driver`](crate::queue::driver::Driver) that passes on
     /// [`Message::headers`](crate::queue::message::Message::headers). The test refuses other systems.
     pub fn stamp_in_header(self) -> Self {
-        self.set("stamp_in_header", |request| caller(request).stamp = Some(Stamp::Header))
+        self.key("stamp_in_header", "workload.stamp", Ok("header".into()))
     }
 
     /// How many consumers share the messages. By default each works on one job at a time.
     pub fn consumers(self, count: u16) -> Self {
-        self.call("consumers", move |request| {
-            request.options.load.shape.consumers = Some(within(count, &(1..=u16::MAX))?);
-            Ok(())
-        })
+        self.key_flag("consumers", &count.to_string())
     }
 
     /// How many servers keep each message.
     pub fn replicas(self, count: u8) -> Self {
         self.call("replicas", move |request| {
-            request.options.place.replicas = Some(within(count, &(1..=5))?);
-            Ok(())
+            add_flag(request, "replicas", within(count, &(1..=5))?.to_string())
         })
     }
 
     /// How often each system gets the load. One trial proves delivery; a comparison of speed needs three or more.
     pub fn trials(self, count: u32) -> Self {
-        self.call("trials", move |request| {
-            request.options.trials = Some(parse_trials(&count.to_string())?);
-            Ok(())
-        })
+        self.key_flag("trials", &count.to_string())
     }
 
     /// Adds a fault during the load, like `"kill-leader"` or `"power-cut"`. Several follow one another, each in an equal
     /// part of the longest measured phase. They replace the faults of a profile. For an upgrade under load, give
     /// `flags(["--upgrade-to", "2.12.1"])`.
     pub fn fault(self, name: impl AsRef<str>) -> Self {
-        self.parse("fault", name.as_ref(), |request, scenario| request.options.faults.push(scenario))
+        let name = name.as_ref().to_owned();
+        self.call("fault", move |request| add_flag(request, "faults", name.parse::<Scenario>()?.name()))
     }
 
     /// Adds a fault of your own. Every measured trial calls `fault`, a time like `"3s"` after its measured load began.
@@ -347,26 +343,26 @@ impl LoadTest {
     /// The test passes if *one* system meets the objective. Use a [`gate`](Self::gate) for what all must meet. Without a
     /// fault, the run also searches for headroom up to ten times the rate; `flags(["--headroom=1"])` skips that.
     pub fn slo(self, condition: impl AsRef<str>) -> Self {
-        self.parse("slo", condition.as_ref(), |request, slo| request.options.load.slo.push(slo))
+        self.parse("slo", condition.as_ref(), |request, slo| request.question.slo.push(slo))
     }
 
     /// Adds a condition that must pass, like `"*.delivery.duplicated == 0"`.
     pub fn gate(self, condition: impl AsRef<str>) -> Self {
-        self.parse("gate", condition.as_ref(), |request, gate| request.options.gates.gates.push(gate))
+        let condition = condition.as_ref().to_owned();
+        self.call("gate", move |request| add_flag(request, "gate", &condition))
     }
 
     /// The [folder](Report::folder) of an earlier run, for gates like `"*.*.p95 <= 1.2x baseline"`.
     pub fn baseline(self, run: impl AsRef<Path>) -> Self {
         let run = run.as_ref().to_owned();
-        self.set("baseline", move |request| request.options.gates.baseline = Some(run.clone()))
+        self.call("baseline", move |request| add_flag(request, "baseline", &run))
     }
 
     /// Repeats the load for each value of a key, like `"consumers=1,2,4"`. A test can sweep two keys.
     pub fn sweep(self, key_and_values: impl AsRef<str>) -> Self {
         self.parse("sweep", key_and_values.as_ref(), |request, sweep: String| {
-            let key = |text: &str| text.split('=').next().unwrap_or_default().trim().to_owned();
-            request.options.sweep.retain(|earlier| key(earlier) != key(&sweep));
-            request.options.sweep.push(sweep);
+            request.load.sweep.retain(|earlier| swept_key(earlier) != swept_key(&sweep));
+            request.load.sweep.push(sweep);
         })
     }
 
@@ -379,7 +375,7 @@ impl LoadTest {
 
     /// Adds a soak test for each system, like `"2m"`. `"0s"` skips the one that an objective gets by default.
     pub fn hold(self, span: impl AsRef<str>) -> Self {
-        self.parse("hold", span.as_ref(), |request, span| request.options.hold = Some(span))
+        self.parse("hold", span.as_ref(), |request, span| request.question.hold = Some(span))
     }
 
     /// Searches between two rates for the highest that meets the [objective](Self::slo), as `queuebench capacity` does.
@@ -388,7 +384,7 @@ impl LoadTest {
             .parse("capacity", to.as_ref(), |request, to| request.search.to = to)
             .set("capacity", |request| {
                 request.kind = Kind::Capacity;
-                request.options.load.rate = None;
+                request.load.unassign("rate");
             })
     }
 
@@ -435,15 +431,12 @@ impl LoadTest {
 
     /// How often the handler may fail a job. The default is 10.
     pub fn max_attempts(self, count: u32) -> Self {
-        self.call("max_attempts", move |request| {
-            caller(request).max_attempts = Some(within(count, &(1..=100))?);
-            Ok(())
-        })
+        self.key("max_attempts", MAX_ATTEMPTS, within(count, &(1..=100)).map(Value::from))
     }
 
     /// The pause between a failed attempt and the next, like `"100ms"`. By default there is none.
     pub fn backoff(self, span: impl AsRef<str>) -> Self {
-        self.parse("backoff", span.as_ref(), |request, span| caller(request).backoff = Some(span))
+        self.key("backoff", BACKOFF, quantity::<Span>(span.as_ref()))
     }
 
     /// Whether a job that fails its last attempt goes to a dead-letter queue. By default it fails the test.
@@ -484,6 +477,7 @@ impl LoadTest {
         runner::run(self, tokio::runtime::Handle::try_current().ok()).await
     }
 
+    /// Adds the call of a method. Its `change` is made when the test runs.
     fn call(
         mut self,
         method: &'static str,
@@ -493,6 +487,21 @@ impl LoadTest {
         self
     }
 
+    /// Adds a call that sets a key of the profile. `value` has what is wrong with the method's argument, if anything.
+    fn key(self, method: &'static str, key: &'static str, value: Result<Value, String>) -> Self {
+        self.call(method, move |request| {
+            request.load.assign(Assignment::new(key, value.clone()?, Origin::Method(method)));
+            Ok(())
+        })
+    }
+
+    /// Adds a call that does what the flag of the method's name does with `text`.
+    fn key_flag(self, method: &'static str, text: &str) -> Self {
+        let flag = KeyFlag::named(method).expect("the method has the name of a flag that sets a key");
+        self.key(method, flag.key, (flag.read)(text))
+    }
+
+    /// Adds a call that cannot fail.
     fn set(self, method: &'static str, set: impl Fn(&mut Request) + Send + Sync + 'static) -> Self {
         self.call(method, move |request| {
             set(request);
@@ -500,6 +509,7 @@ impl LoadTest {
         })
     }
 
+    /// Adds a call that parses `text`, and gives the result to `set`.
     fn parse<T>(self, method: &'static str, text: &str, set: fn(&mut Request, T)) -> Self
     where
         T: FromStr<Err: Display> + 'static,
@@ -513,8 +523,8 @@ impl LoadTest {
 
     /// The name as a profile and a folder can have it.
     fn plain_name(&self) -> String {
-        let plain = |c: char| if c.is_alphanumeric() || c == '_' { c } else { '-' };
-        let name: String = self.name.chars().take(50).map(plain).collect();
+        let start = self.name.chars().take(50);
+        let name: String = start.map(|c| if c.is_alphanumeric() || c == '_' { c } else { '-' }).collect();
         if name.is_empty() { "load-test".to_owned() } else { name }
     }
 
@@ -529,8 +539,7 @@ impl LoadTest {
 
     /// Fills a request with the calls. Its runs go below `root`.
     fn request(&self, root: &Path) -> Result<Request, Error> {
-        let mut request = Request::default();
-        request.options.out = root.join(self.plain_name());
+        let mut request = Request { out: root.join(self.plain_name()), ..Request::default() };
         caller(&mut request).name = self.plain_name();
         let names_profile = self.calls.iter().any(|call| matches!(call, Call::Method("profile", _)));
         for call in &self.calls {
@@ -543,12 +552,12 @@ impl LoadTest {
             }
         }
         own_subjects::add_to(&mut request, self)?;
-        if request.options.require.is_empty() {
-            request.options.require.push("all".to_owned());
+        if request.require.is_empty() {
+            request.require.push("all".to_owned());
         }
-        if request.options.place.data_dir.is_none() {
-            request.options.place.data_dir =
-                data_dir_of_environment().map_err(|error| Error::of(error.into()))?;
+        if request.servers.data_dir.is_none() {
+            request.servers.data_dir =
+                data_dir_of_environment().map_err(|error| Error::from_cause(error.into()))?;
         }
         if request.kind != Kind::Capacity {
             request.kind = kind_of(&request, names_profile);
@@ -557,32 +566,37 @@ impl LoadTest {
     }
 }
 
+/// The part of a request that only a load test has.
 fn caller(request: &mut Request) -> &mut Caller {
-    request.options.caller.get_or_insert_default()
+    request.caller.get_or_insert_default()
 }
 
 /// What a request compares, as its backends tell.
 fn kind_of(request: &Request, names_profile: bool) -> Kind {
-    let mut backends = request.backends.iter().map(|name| name.backend);
-    if request.backends.is_empty() {
+    let backends: Vec<Backend> = request.backends.iter().map(|name| name.backend).collect();
+    if backends.is_empty() {
         if names_profile { Kind::Profile } else { Kind::Queues }
-    } else if backends.clone().any(|backend| backend.traits().is_test_code) {
+    } else if backends.iter().any(|backend| backend.traits().is_test_code) {
         Kind::Functions
-    } else if backends.clone().all(Backend::is_store) {
+    } else if backends.iter().all(|backend| backend.is_store()) {
         Kind::Stores
-    } else if backends.all(|backend| backend.of_pipeline().is_some()) {
+    } else if backends.iter().all(|backend| backend.of_pipeline().is_some()) {
         Kind::Pipeline
     } else {
         Kind::Queues
     }
 }
 
-fn within<T: PartialOrd + Display>(count: T, range: &RangeInclusive<T>) -> Result<T, String> {
-    if range.contains(&count) {
-        Ok(count)
-    } else {
-        Err(format!("{count} is not a number from {} to {}", range.start(), range.end()))
-    }
+/// Does what `--NAME=VALUE` does, so that the command in the report has that flag too.
+fn add_flag(request: &mut Request, name: &str, value: impl AsRef<OsStr>) -> Result<(), String> {
+    let mut word = OsString::from(format!("--{name}="));
+    word.push(value);
+    flags::read_into(request, &[word]).map_err(|error| error.to_string())
+}
+
+/// The key of `KEY=VALUES`.
+fn swept_key(sweep: &str) -> &str {
+    sweep.split('=').next().unwrap_or_default().trim()
 }
 
 impl fmt::Debug for LoadTest {

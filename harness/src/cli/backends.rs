@@ -44,7 +44,7 @@ struct Way {
 }
 
 impl Way {
-    fn of(backend: &'static str, server: &ProvisionerStatus, availability: Availability) -> Self {
+    fn new(backend: &'static str, server: &ProvisionerStatus, availability: Availability) -> Self {
         Self { backend, provisioner: server.provisioner, availability }
     }
 }
@@ -71,7 +71,7 @@ impl Backends {
                     way.availability = Availability::Closed { reason: error.to_string() };
                 }
             }
-            ways.extend(found.iter().map(|way| Way::of(server.name(), way, way.availability.clone())));
+            ways.extend(found.iter().map(|way| Way::new(server.name(), way, way.availability.clone())));
             for extension in Extension::ALL.iter().filter(|extension| extension.server == server) {
                 // Only a server that we start gets an extension installed.
                 for way in found.iter().filter(|way| way.provisioner != Provisioner::External) {
@@ -79,7 +79,7 @@ impl Backends {
                         true => extension.availability(&options),
                         false => Availability::Closed { reason: format!("needs {server}") },
                     };
-                    ways.push(Way::of(extension.name, way, availability));
+                    ways.push(Way::new(extension.name, way, availability));
                 }
             }
         }

@@ -65,16 +65,13 @@ pub struct BenchFlags {
 impl BenchFlags {
     /// Reads the process's arguments, and exits if one is wrong.
     pub fn read() -> Self {
-        Self::of(std::env::args())
+        Self::from_words(std::env::args())
     }
 
-    fn of(words: impl IntoIterator<Item = String>) -> Self {
-        let other = |name: &'static str| {
-            let short = name.chars().next().filter(|_| ["verbose", "noplot", "color"].contains(&name));
-            Arg::new(name).long(name).short(short).hide(true)
-        };
-        let switches = OTHER_SWITCHES.map(|name| other(name).action(ArgAction::SetTrue));
-        let matches = Self::command().args(switches).args(OTHER_VALUES.map(other)).get_matches_from(words);
+    fn from_words(words: impl IntoIterator<Item = String>) -> Self {
+        let switches = OTHER_SWITCHES.map(|name| ignored_flag(name).action(ArgAction::SetTrue));
+        let matches =
+            Self::command().args(switches).args(OTHER_VALUES.map(ignored_flag)).get_matches_from(words);
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
@@ -123,12 +120,19 @@ impl BenchFlags {
     }
 }
 
+/// A flag of criterion that is accepted, and has no effect.
+fn ignored_flag(name: &'static str) -> Arg {
+    let has_short_form = ["verbose", "noplot", "color"].contains(&name);
+    let short = if has_short_form { name.chars().next() } else { None };
+    Arg::new(name).long(name).short(short).hide(true)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn flags(words: &str) -> BenchFlags {
-        BenchFlags::of(format!("bench {words} --bench").split_whitespace().map(str::to_owned))
+        BenchFlags::from_words(format!("bench {words} --bench").split_whitespace().map(str::to_owned))
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod capacity;
 mod command;
 mod load;
 mod placement;
+mod recorded;
 mod run;
 mod servers;
 mod service;
@@ -31,12 +32,14 @@ pub(crate) struct Output {
     pub(super) json: bool,
 }
 
+/// Overrides an option with the value of its flag, if that was given.
 fn set<T>(option: &mut Option<T>, given: Option<T>) {
     if given.is_some() {
         *option = given;
     }
 }
 
+/// The same for an option that always has a value.
 fn set_value<T>(option: &mut T, given: Option<T>) {
     if let Some(given) = given {
         *option = given;
@@ -56,7 +59,7 @@ struct AnyFlags {
     #[command(flatten)]
     search: capacity::SearchFlags,
     #[command(flatten)]
-    options: run::RunFlags,
+    options: recorded::Recorded<run::RunFlags>,
     #[command(flatten)]
     load: load::LoadFlags,
 }
@@ -73,8 +76,8 @@ pub(crate) fn read_into(request: &mut Request, words: &[OsString]) -> Result<(),
     set(&mut request.profile, flags.profile);
     flags.pipeline.fill(&mut request.pipeline);
     flags.search.fill(&mut request.search);
-    flags.load.fill(&mut request.options.load);
-    if flags.options.fill(&mut request.options).dry_run {
+    flags.load.fill(request);
+    if flags.options.fill(request).dry_run {
         return Err(Usage::new("--dry-run is for the command line; a load test always runs"));
     }
     Ok(())
@@ -102,8 +105,9 @@ mod tests {
     #[test]
     fn the_defaults_of_the_help_are_those_of_a_request() {
         let (mut parsed, _) = Line::parse_from(["", "capacity", "--slo", "p99<1s"]).command.into_request();
-        parsed.options.load.slo.clear();
-        parsed.options.place.data_dir = None;
+        parsed.question.slo.clear();
+        parsed.flags.remove("data-dir");
+        parsed.servers.data_dir = None;
         let usual = Request { kind: Kind::Capacity, ..Request::default() };
         assert_eq!(format!("{parsed:#?}"), format!("{usual:#?}"));
     }
@@ -113,8 +117,8 @@ mod tests {
         let mut request = Request::default();
         read_into(&mut request, &["--seed=7", "--via=docker", "--via=native"].map(OsString::from)).unwrap();
         read_into(&mut request, &["--headroom=2".into()]).unwrap();
-        assert_eq!(request.options.seed, 7);
-        assert_eq!(request.options.via.to_string(), "native");
-        assert_eq!(request.options.load.headroom, Some(2.0));
+        assert_eq!(request.seed, 7);
+        assert_eq!(request.servers.sources.via.to_string(), "native");
+        assert_eq!(request.question.headroom, Some(2.0));
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
 
-use crate::run::experiment::options::RUNS_FOLDER;
+use crate::run::experiment::RUNS_FOLDER;
 
 /// Flags of other tools, each with ours. Their spelling is too far from it for a suggestion.
 const OTHER_FLAGS: [(&str, &str); 5] = [

@@ -4,13 +4,13 @@
 
 use clap::{Arg, Command};
 
-/// The headings of the less common flags, in order. Lists of flags are separated by spaces.
+use crate::run::experiment::key_flags::{KEY_FLAGS, KeyFlag, Scope, SystemKind};
+
+/// The headings of the less common flags, in order. Lists of flags are separated by spaces, and `LOAD_KEYS` stands for
+/// the flags that set a key of the load.
 const TOPICS: [(&str, &str); 9] = [
     ("Service", "key header field expect results-per-message results-key timeout drain-deadline"),
-    (
-        "Load",
-        "rate profile payload work topics producers consumers groups concurrency prefetch partitions duration faults upgrade-to set sweep shards seed",
-    ),
+    ("Load", "rate profile LOAD_KEYS faults upgrade-to set sweep shards seed"),
     ("Search", "headroom from to growth precision step limit"),
     ("Trials", "trials budget curve no-curve hold"),
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
@@ -37,14 +37,24 @@ fn common(command: &str) -> Option<&'static str> {
     })
 }
 
-/// The shared flags that a command has no use for. They still parse, so that the error can say why.
-fn unused(command: &str) -> &'static [&'static str] {
+/// Whether a command has no use for a shared flag. It still parses, so that the error can say why.
+fn is_unused(command: &str, flag: &Arg) -> bool {
+    let kind = match command {
+        "compare pipeline" | "compare kv" => Some(SystemKind::PipelineOrStore),
+        "load" => Some(SystemKind::Service),
+        _ => None,
+    };
+    let key_flag = KEY_FLAGS.iter().find(|key_flag| flag.get_long() == Some(key_flag.key));
+    let is_useless_key = kind.zip(key_flag).is_some_and(|(kind, key_flag)| key_flag.is_useless_for(kind));
+    is_useless_key || other_unused(command).iter().any(|flags| place(flags, flag).is_some())
+}
+
+/// The unused flags that [`KEY_FLAGS`] does not tell.
+fn other_unused(command: &str) -> &'static [&'static str] {
     match command {
-        "compare pipeline" | "compare kv" => {
-            &["work topics producers consumers groups concurrency prefetch partitions shards clock-tolerance"]
-        }
+        "compare pipeline" | "compare kv" => &["shards clock-tolerance"],
         "load" => &[
-            "payload work topics consumers groups concurrency prefetch partitions faults upgrade-to clock-tolerance",
+            "groups faults upgrade-to clock-tolerance",
             "via durability replicas require data-dir allow-programs",
         ],
         "capacity" => &["faults upgrade-to sweep budget curve no-curve"],
@@ -119,18 +129,23 @@ fn arrange_below(parents: &str, command: Command) -> Command {
     let command = command
         .after_help(listed(&format!("queuebench {name}"), examples(&name)))
         .mut_subcommands(|below| arrange_below(&format!("{name} "), below))
-        .mut_args(|flag| {
-            let is_unused = unused(&name).iter().any(|flags| place(flags, &flag).is_some());
-            if is_unused { flag.hide(true) } else { with_brief(flag) }
-        });
+        .mut_args(|flag| if is_unused(&name, &flag) { flag.hide(true) } else { with_brief(flag) });
     match common(&name) {
         Some(common) => by_topic(command, common),
         None => command,
     }
 }
 
+/// The index of `flag` in a list of flags.
 fn place(flags: &str, flag: &Arg) -> Option<usize> {
-    flags.split(' ').position(|name| flag.get_long() == Some(name))
+    let mut names = Vec::new();
+    for word in flags.split(' ') {
+        match word {
+            "LOAD_KEYS" => names.extend(KeyFlag::in_scope(Scope::Load).map(|key_flag| key_flag.key)),
+            name => names.push(name),
+        }
+    }
+    names.into_iter().position(|name| flag.get_long() == Some(name))
 }
 
 /// Gives `-h` the first clause of a flag's text, and `--help` all of it.
@@ -142,24 +157,30 @@ fn with_brief(flag: Arg) -> Arg {
     }
 }
 
-fn by_topic(command: Command, common: &str) -> Command {
-    // Each flag's topic, which a common flag lacks, and its place there.
-    let rank = |flag: &Arg| {
-        let mut topics = TOPICS.iter().enumerate();
-        place(common, flag)
-            .map(|at| (None, at))
-            .or_else(|| topics.find_map(|(topic, (_, flags))| Some((Some(topic), place(flags, flag)?))))
-            .unwrap_or((Some(TOPICS.len() - 1), 0))
-    };
+/// Puts the `common` flags first, and the others below the headings of their topics.
+fn by_topic(mut command: Command, common: &str) -> Command {
     let flags = command.get_arguments().filter(|flag| !flag.is_positional());
-    let mut flags: Vec<_> = flags.map(|flag| (rank(flag), flag.get_id().clone())).collect();
+    let mut flags: Vec<_> = flags.map(|flag| (rank(flag, common), flag.get_id().clone())).collect();
     flags.sort();
     // clap lists headings in the order of their first flags, and `mut_arg` moves a flag to the end.
-    flags.into_iter().fold(command, |command, ((topic, at), id)| {
-        command.mut_arg(id, |flag| {
-            flag.help_heading(topic.map(|topic| TOPICS[topic].0))
-                .hide_short_help(topic.is_some())
-                .display_order(at)
-        })
-    })
+    for ((topic, at), id) in flags {
+        let heading = topic.map(|topic| TOPICS[topic].0);
+        command = command.mut_arg(id, |flag| {
+            flag.help_heading(heading).hide_short_help(topic.is_some()).display_order(at)
+        });
+    }
+    command
+}
+
+/// The index of a flag's topic, which a common flag lacks, and its place there.
+fn rank(flag: &Arg, common: &str) -> (Option<usize>, usize) {
+    if let Some(at) = place(common, flag) {
+        return (None, at);
+    }
+    for (topic, (_, flags)) in TOPICS.iter().enumerate() {
+        if let Some(at) = place(flags, flag) {
+            return (Some(topic), at);
+        }
+    }
+    (Some(TOPICS.len() - 1), 0)
 }

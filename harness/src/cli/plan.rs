@@ -52,10 +52,10 @@ impl Plan {
             SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage::new)?;
         place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
         request.omit_needless_ids(&profile, &profile, &[]);
-        if let Some(reason) = profile.consumer().and_then(Consumer::needs_one_shard) {
+        if let Some(reason) = profile.consumer.as_ref().and_then(Consumer::needs_one_shard) {
             return Err(Usage::new(format!("a plan for shards does not go with {reason}")).into());
         }
-        let faults = profile.timeline();
+        let faults = &profile.faults;
         if let Some(upgrade) = faults.iter().find(|fault| fault.release().is_some()) {
             return Err(
                 Usage::new(format!("shards start no servers, so they cannot {upgrade}; see `run`")).into()
@@ -64,7 +64,9 @@ impl Plan {
         if let Some(fault) = faults.first() {
             warn(&format!("shards inject no faults, and this profile has one: {fault}"));
         }
-        request.tables_without_effect().iter().for_each(|remark| warn(remark));
+        for remark in request.tables_without_effect() {
+            warn(&remark);
+        }
         let backend = request.backend;
         if !backend.traits().has_queue_clients {
             return Err(Usage::new(format!(
@@ -74,9 +76,8 @@ impl Plan {
         }
         let mut servers: Vec<Running> = Vec::new();
         for Part { server, deployment, request, .. } in request.parts() {
-            let given = place.servers.iter().rev().find(|(of, _)| *of == server);
             let own = deployment.at.and_then(|address| External::at_for(server, &address));
-            let external = own.or(given.map(|(_, at)| at.clone())).or_else(|| External::from_env(server));
+            let external = own.or_else(|| place.sources.external(server));
             let Some(external) = external else {
                 let message =
                     format!("shards start no servers: say where {server} runs, with --at {server}=ADDRESS");
@@ -102,7 +103,9 @@ impl Plan {
         let addresses = Addresses { members: &servers, ..Addresses::default() };
         let probe = configure(&request, &profile, addresses, admission::PROBE)?;
         let admission = runtime()?.block_on(admission::admit(&probe, &request, &profile, true));
-        admission.warnings.iter().for_each(|warning| warn(&warning.text));
+        for warning in &admission.warnings {
+            warn(&warning.text);
+        }
         if let Some(reason) = admission.refusal {
             anyhow::bail!("{} gets no load: {reason}", request.name);
         }

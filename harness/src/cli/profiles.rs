@@ -7,7 +7,8 @@ use clap::Subcommand;
 use super::print;
 use crate::exit::Exit;
 use crate::profile::{Profile, builtin};
-use crate::run::experiment::Remarks;
+use crate::run::experiment::key_flags::trials_word;
+use crate::run::experiment::{Remarks, checks, programs, systems};
 use crate::ui::{say, warn};
 use crate::units::Span;
 
@@ -38,7 +39,7 @@ impl Profiles {
                     let profile = Profile::load(name, warn)?;
                     let length = Span(profile.planned_duration());
                     let purpose = profile.description.unwrap_or_default();
-                    let trials = crate::run::experiment::options::trials_word(profile.trials);
+                    let trials = trials_word(profile.trials);
                     print(&format!("{name:16} {:>8} × {trials:4}  {purpose}", length.to_string()));
                 }
             }
@@ -49,12 +50,12 @@ impl Profiles {
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;
                 let (longest, trace) = profile.check_files_verbose(&mut say)?;
-                crate::run::experiment::checks::check_profile(&profile, longest, Remarks(&say))?;
+                checks::check_profile(&profile, longest, Remarks(&say))?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));
-                let subjects = crate::run::experiment::checks::subjects_of(&profile, None)?;
-                crate::run::experiment::programs::commands(&profile, &subjects)
-                    .iter()
-                    .for_each(|line| print(line));
+                let subjects = systems::subjects_of(&profile, None)?;
+                for line in programs::commands(&profile, &subjects) {
+                    print(&line);
+                }
                 if let (Some(source), Some(trace)) = (&profile.workload.trace, trace) {
                     print(&format!("its trace {} is {trace}", source.path.display()));
                 }

@@ -56,10 +56,15 @@ pub(super) struct Fetch {
 impl RemoteRun {
     fn reach<T>(self, work: impl AsyncFnOnce(&Machines) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let Self { name, on, context, namespace, ssh_config, remote_program } = self;
-        let mut options = PlacementOptions::default();
-        (options.on, options.context, options.namespace) = (Some(on.clone()), context, namespace);
-        (options.ssh_config, options.remote_program) = (ssh_config, remote_program);
-        let placement = options.of_run(&on, &name)?;
+        let options = PlacementOptions {
+            on: Some(on.clone()),
+            context,
+            namespace,
+            ssh_config,
+            remote_program,
+            ..PlacementOptions::default()
+        };
+        let placement = options.for_started_run(&on, &name)?;
         runtime()?.block_on(async {
             let machines = Machines::new(placement, &Ui::plain(), &stop_on_signal());
             let result = Box::pin(work(&machines)).await;

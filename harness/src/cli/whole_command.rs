@@ -35,7 +35,8 @@ pub(super) fn words_of(command: &flags::Command) -> Option<Vec<OsString>> {
 
 /// That folder is the runner's, and the other machine starts no server.
 fn without_data_dir(words: Vec<OsString>) -> Vec<OsString> {
-    let (mut words, mut kept) = (words.into_iter(), Vec::new());
+    let mut words = words.into_iter();
+    let mut kept = Vec::new();
     while let Some(word) = words.next() {
         if word == "--data-dir" {
             words.next();
@@ -97,12 +98,11 @@ fn resolve(folder: &CommandFolder) -> anyhow::Result<Experiment> {
         serde_json::from_reader(std::io::stdin().lock()).context("cannot read the runner's command")?;
     folder.forget_command().context("cannot empty the file of the runner's command")?;
     let (mut request, _) = parse(&words)?.into_request();
-    let options = &mut request.options;
-    options.place.at.extend(at);
-    options.out = folder.out();
-    options.placement.whereabouts = Some(whereabouts);
+    request.servers.at.extend(at);
+    request.out = folder.out();
+    request.placement.whereabouts = Some(whereabouts);
     // The runner has made the same remarks.
-    let mut experiment = request.resolve(Remarks(&|_| ()))?;
+    let mut experiment = request.resolve(Remarks::IGNORED)?;
     experiment.require = require;
     experiment.set_command_lines(lines);
     Ok(experiment)

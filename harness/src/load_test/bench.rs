@@ -12,7 +12,7 @@ use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::runner::{self, target_folder};
-use super::{Error, LoadTest, Report, caller};
+use super::{BACKOFF, Error, LoadTest, MAX_ATTEMPTS, Report, caller};
 use crate::cli::{BenchFlags, print};
 use crate::program;
 use crate::run::experiment::Remarks;
@@ -47,7 +47,7 @@ pub(crate) fn run(tests: Vec<LoadTest>) -> Result<(), Error> {
     };
     program::outside_runtime(|| run_all(tests, &BenchFlags::read(), caller.as_ref()))
         .flatten()
-        .map_err(Error::of)
+        .map_err(Error::from_cause)
 }
 
 /// The tests' functions run in the runtime of the `caller`, or else in ours.
@@ -76,8 +76,8 @@ fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags, caller: Option<&Handle>) ->
             // A run that ended early may lack a point.
             let run = RunFolder::open(&folder).and_then(|folder| folder.record()).ok();
             let figures = run.as_ref().and_then(|run| bench.figures(run));
-            if let Some(line) =
-                figures.filter(|_| flags.is_bencher()).and_then(|figures| bench.bencher_line(&figures))
+            if flags.is_bencher()
+                && let Some(line) = figures.and_then(|figures| bench.bencher_line(&figures))
             {
                 print(&line);
             }
@@ -92,7 +92,9 @@ fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags, caller: Option<&Handle>) ->
             failed.push(name);
         }
     }
-    lines.iter().chain(&pages).for_each(|line| show(line));
+    for line in lines.iter().chain(&pages) {
+        show(line);
+    }
     ensure!(failed.is_empty(), "these loads failed: {}", failed.join(", "));
     Ok(())
 }
@@ -109,9 +111,9 @@ impl Load {
         let _clients = test.add_clients()?;
         let mut request = test.request(&target_folder())?;
         // These need the handler, which only the run gives to the request. They change no subject.
-        caller(&mut request).max_attempts = None;
-        caller(&mut request).backoff = None;
-        let experiment = request.resolve(Remarks(&|_| ()))?;
+        request.load.unassign(MAX_ATTEMPTS);
+        request.load.unassign(BACKOFF);
+        let experiment = request.resolve(Remarks::IGNORED)?;
         let load = test.plain_name();
         let mut benches = Vec::new();
         for subject in &experiment.subjects {
@@ -128,8 +130,8 @@ impl Load {
                 benches.push(Bench {
                     name,
                     subject: subject.name.clone(),
-                    point: (!experiment.axes.is_empty()).then_some(number),
-                    baseline: baseline.filter(|_| flags.measures()),
+                    point: if experiment.axes.is_empty() { None } else { Some(number) },
+                    baseline: if flags.measures() { baseline } else { None },
                 });
             }
         }
@@ -144,7 +146,7 @@ impl Load {
         test = test.set("bench", move |request| caller(request).chosen = Some(chosen.clone()));
         if flags.measures() {
             // An empty entry requires nothing, so a machine without Java still measures the others.
-            test = test.set("bench", |request| request.options.require.push(String::new()));
+            test = test.set("bench", |request| request.require.push(String::new()));
             if flags.quick {
                 test = test.trials(3);
             }
@@ -161,8 +163,12 @@ impl Load {
 
 /// Like `/work=1ms/consumers=2`. The name of a bench is also the path of its baseline, so a value gets no slashes.
 fn swept_values(axes: &[Axis], values: &[String]) -> String {
-    let part = |(axis, value): (&Axis, &String)| format!("{}={value}", axis.key).replace(['/', ' '], "_");
-    axes.iter().zip(values).map(part).fold(String::new(), |name, part| name + "/" + &part)
+    let mut name = String::new();
+    for (axis, value) in axes.iter().zip(values) {
+        name.push('/');
+        name += &format!("{}={value}", axis.key).replace(['/', ' '], "_");
+    }
+    name
 }
 
 /// Each bench has its own copy of the record, so that a filtered run replaces only what it measured.

@@ -39,7 +39,7 @@ impl Error {
         Self::new(ErrorKind::WrongValue, format!(".{method}(): {reason}"))
     }
 
-    pub(crate) fn of(error: anyhow::Error) -> Self {
+    pub(crate) fn from_cause(error: anyhow::Error) -> Self {
         let error = match error.downcast::<Self>() {
             Ok(own) => return own,
             Err(other) => other,

@@ -39,7 +39,7 @@ pub struct Report {
 
 impl Report {
     /// `failure` says why one of the test's functions ended the run.
-    pub(super) fn of(
+    pub(super) fn from_run(
         name: &str,
         report: &RunReport,
         handler: Option<&Handler>,
@@ -50,16 +50,16 @@ impl Report {
             Some(sweep) => sweep
                 .swept_values()
                 .zip(sweep.runs())
-                .flat_map(|(point, run)| SubjectReport::all_of(run, point))
+                .flat_map(|(point, run)| SubjectReport::all_in_record(run, point))
                 .collect(),
-            None => SubjectReport::all_of(&report.run, &[]),
+            None => SubjectReport::all_in_record(&report.run, &[]),
         };
         let page = report.folder.join(REPORT_FILE);
         let mut lines = vec![report.summary(sweep.as_ref()).trim_end().to_owned()];
         lines.extend(report.remarks());
-        lines.extend(
-            handler.and_then(Handler::first_error).map(|it| format!("the handler's first error: {it}")),
-        );
+        if let Some(error) = handler.and_then(Handler::first_error) {
+            lines.push(format!("the handler's first error: {error}"));
+        }
         let text = match failure {
             // The figures of the trials before it would only hide the cause.
             Some(failure) => format!("{failure}\nreport: {}", page.display()),

@@ -1,6 +1,6 @@
 //! Runs a load test in the caller's process: on threads of its own, and in turn with other load tests.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::turn::{self, Turn};
 use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
 use crate::metrics::Endpoint;
+use crate::run::RunReport;
 use crate::run::experiment::{Experiment, Isolation, Remarks, Usage};
 use crate::ui::{Ui, say};
 use crate::{program, run};
@@ -35,7 +36,7 @@ pub(super) async fn run(test: LoadTest, caller: Option<Handle>) -> Result<Report
         }
     })?;
     let result = ended.await.ok().context("the run's thread panicked").flatten();
-    let report = result.map_err(Error::of)?;
+    let report = result.map_err(Error::from_cause)?;
     report.show_doubts();
     Ok(report)
 }
@@ -55,7 +56,7 @@ impl OwnThread {
         work: impl FnOnce() + Send + 'static,
     ) -> Result<Self, Error> {
         let thread = program::spawn_main_thread(name, work).context("cannot start a thread");
-        Ok(Self { stop: stop.clone(), thread: Some(thread.map_err(Error::of)?) })
+        Ok(Self { stop: stop.clone(), thread: Some(thread.map_err(Error::from_cause)?) })
     }
 }
 
@@ -67,6 +68,7 @@ impl Drop for OwnThread {
     }
 }
 
+/// The whole of a load test, on its own thread: checks it, waits for its turn, measures, and reads the result.
 fn run_blocking(
     mut test: LoadTest,
     caller: Option<&Handle>,
@@ -80,48 +82,49 @@ fn run_blocking(
         test.handler.is_some() || !test.allows_dead_letters,
         Error::of_method("dead_letters", "only a handler's jobs need it: give .handler()")
     );
-    let threads = test.handler.is_some().then(HandlerThreads::start).transpose()?;
-    let handler = test.handler.take().zip(threads.as_ref()).map(|(function, threads)| {
-        Handler::new(Calls {
-            function,
-            timeout: test.handler_timeout,
-            allows_dead_letters: test.allows_dead_letters,
-            threads: threads.handle.clone(),
-            caller: caller.cloned(),
-            stop: stop.clone(),
-        })
-    });
-    let own_code = OwnCode::of(&test, handler.is_some());
-    let is_subject = matches!(own_code, Some(OwnCode::Operation | OwnCode::Store));
-    // A client's panic ends the run through these.
-    let has_messages = own_code.is_some() && !is_subject;
-    let messages =
-        has_messages.then(|| Messages::new(test.make_body.take(), handler.is_some(), stop.clone()));
-    let supervisor = Supervisor::new(test.handler_timeout, caller.cloned(), stop.clone());
-    let user_code = UserCode { handler: handler.clone(), messages, ..supervised(&mut test, &supervisor) };
+    let threads = if test.handler.is_some() { Some(HandlerThreads::start()?) } else { None };
+    let own_code = OwnCode::in_test(&test);
+    let user_code = take_user_code(&mut test, threads.as_ref(), caller, stop);
     super::caller(&mut request).user_code = user_code.clone();
+
     let mut experiment = request.resolve(Remarks(&say))?;
     let isolation = isolation(&experiment, own_code, !test.clients.is_empty())?;
     experiment.run_for_caller(isolation);
+    let is_subject = own_code.is_some_and(OwnCode::is_subject);
     if is_subject || !user_code.faults.is_empty() {
         own_subjects::set_command(&mut experiment, callers_thread);
     }
-    let is_paused = || (handler.is_some() || is_subject) && caller.is_some_and(clock::is_paused);
+    // Only the time that a handler, an operation or a store takes is part of a latency.
+    let timed_runtime = if user_code.handler.is_some() || is_subject { caller } else { None };
     let latency_condition = clock::latency_condition(&experiment);
-    if is_paused() {
+    if timed_runtime.is_some_and(clock::is_paused) {
         clock::refuse(latency_condition.as_deref())?;
         experiment.notes.push(clock::note());
     }
     if test.turn == Turn::SideBySide {
         experiment.notes.push(turn::side_by_side_note());
     }
-    let required = experiment.require.clone();
     run::refuse_what_cannot_start(&experiment)?;
     let out = &experiment.out;
     std::fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
 
     // Every value has been checked, so no wrong one waits for another test.
     let _turn = test.turn.wait(&root, &clients, stop)?;
+    let required = experiment.require.clone();
+    let report = measure(experiment, stop)?;
+    let failure = user_code.failure();
+    // A handler that fails in an early warm-up also interrupts the start of the other servers.
+    if failure.is_none() {
+        refuse_skipped(&report, &required)?;
+    }
+    // The handler itself may have paused the clock.
+    if timed_runtime.is_some_and(clock::is_paused) {
+        clock::refuse(latency_condition.as_deref())?;
+    }
+    Report::from_run(&test.name, &report, user_code.handler.as_ref(), failure)
+}
+
+fn measure(experiment: Experiment, stop: &CancellationToken) -> anyhow::Result<RunReport> {
     // The test harness captures lines, but it would not capture progress bars.
     let ui = if program::is_host() { Ui::detect() } else { Ui::plain() };
     let endpoint = experiment.metrics.as_deref().map(Endpoint::open).transpose()?;
@@ -130,36 +133,61 @@ fn run_blocking(
     if let Some(endpoint) = endpoint {
         endpoint.close(stop);
     }
-    let report = report.context("the load test was dropped")?;
-    let missing =
-        report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));
-    let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.subject, it.reason)).collect();
-    let failure = user_code.failure();
-    // A handler that fails in an early warm-up also interrupts the start of the other servers.
-    if !missing.is_empty() && failure.is_none() {
-        // Only a server that did not start is missing. One that refuses its settings has a wrong value.
-        let kind = if report.missing.is_empty() { ErrorKind::WrongValue } else { ErrorKind::MissingServer };
-        bail!(Error::new(kind, format!("cannot start {}", missing.join("\n"))));
-    }
-    // The handler itself may have paused the clock.
-    if is_paused() {
-        clock::refuse(latency_condition.as_deref())?;
-    }
-    Report::of(&test.name, &report, handler.as_ref(), failure)
+    report.context("the load test was dropped")
 }
 
-/// Takes the operations, stores and faults out of the test.
-fn supervised(test: &mut LoadTest, supervisor: &Supervisor) -> UserCode {
-    let operations = std::mem::take(&mut test.operations);
-    let store = |(name, store)| OwnStore { name, store, supervisor: supervisor.clone() };
-    let fault = |(name, function)| OwnFault { name, function, supervisor: supervisor.clone() };
-    UserCode {
-        functions: (!operations.is_empty()).then(|| Functions::new(operations, supervisor.clone())),
-        stores: test.stores.drain(..).map(store).collect(),
-        faults: test.faults.drain(..).map(fault).collect(),
-        supervisor: Some(supervisor.clone()),
-        ..UserCode::default()
+/// Fails if the run has skipped a subject that the test requires.
+fn refuse_skipped(report: &RunReport, required: &[String]) -> Result<(), Error> {
+    let mut reasons = Vec::new();
+    for skipped in &report.run.skipped {
+        if required.contains(&skipped.subject) || report.missing.contains(skipped) {
+            reasons.push(format!("{}: {}", skipped.subject, skipped.reason));
+        }
     }
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    // Only a server that did not start is missing. One that refuses its settings has a wrong value.
+    let kind = if report.missing.is_empty() { ErrorKind::WrongValue } else { ErrorKind::MissingServer };
+    Err(Error::new(kind, format!("cannot start {}", reasons.join("\n"))))
+}
+
+/// Takes the test's functions out of it, ready for the trials. Its handler runs on `threads`.
+fn take_user_code(
+    test: &mut LoadTest,
+    threads: Option<&HandlerThreads>,
+    caller: Option<&Handle>,
+    stop: &CancellationToken,
+) -> UserCode {
+    let mut code = UserCode::default();
+    // A client's panic ends the run through the messages.
+    if OwnCode::in_test(test).is_some_and(|own| !own.is_subject()) {
+        code.messages = Some(Messages::new(test.make_body.take(), test.handler.is_some(), stop.clone()));
+    }
+    if let Some(function) = test.handler.take()
+        && let Some(threads) = threads
+    {
+        code.handler = Some(Handler::new(Calls {
+            function,
+            timeout: test.handler_timeout,
+            allows_dead_letters: test.allows_dead_letters,
+            threads: threads.handle.clone(),
+            caller: caller.cloned(),
+            stop: stop.clone(),
+        }));
+    }
+    let supervisor = Supervisor::new(test.handler_timeout, caller.cloned(), stop.clone());
+    if !test.operations.is_empty() {
+        code.functions = Some(Functions::new(std::mem::take(&mut test.operations), supervisor.clone()));
+    }
+    let stores = test.stores.drain(..);
+    code.stores =
+        stores.map(|(name, store)| OwnStore { name, store, supervisor: supervisor.clone() }).collect();
+    let faults = test.faults.drain(..);
+    code.faults =
+        faults.map(|(name, function)| OwnFault { name, function, supervisor: supervisor.clone() }).collect();
+    code.supervisor = Some(supervisor);
+    code
 }
 
 /// What a test has that only its own process can run.
@@ -173,15 +201,26 @@ enum OwnCode {
 }
 
 impl OwnCode {
-    fn of(test: &LoadTest, has_handler: bool) -> Option<Self> {
-        let all = [
-            (test.make_body.is_some(), Self::Messages),
-            (has_handler, Self::Handler),
-            (!test.operations.is_empty(), Self::Operation),
-            (!test.stores.is_empty(), Self::Store),
-            (!test.clients.is_empty(), Self::Client),
-        ];
-        all.into_iter().find(|(has, _)| *has).map(|(_, code)| code)
+    /// The first kind that the test has.
+    fn in_test(test: &LoadTest) -> Option<Self> {
+        if test.make_body.is_some() {
+            Some(Self::Messages)
+        } else if test.handler.is_some() {
+            Some(Self::Handler)
+        } else if !test.operations.is_empty() {
+            Some(Self::Operation)
+        } else if !test.stores.is_empty() {
+            Some(Self::Store)
+        } else if !test.clients.is_empty() {
+            Some(Self::Client)
+        } else {
+            None
+        }
+    }
+
+    /// Whether this code is what the test measures.
+    fn is_subject(self) -> bool {
+        matches!(self, Self::Operation | Self::Store)
     }
 
     fn name(self) -> &'static str {
@@ -202,8 +241,12 @@ fn isolation(
     has_clients: bool,
 ) -> anyhow::Result<Isolation> {
     let placement = &experiment.placement;
-    let elsewhere = placement.as_ref().map(|_| "--on".to_owned()).or(experiment.needs_trial_processes());
-    if let Some((code, what)) = own_code.filter(|code| *code != OwnCode::Client).zip(elsewhere) {
+    let elsewhere =
+        if placement.is_some() { Some("--on".to_owned()) } else { experiment.needs_trial_processes() };
+    if let Some(code) = own_code
+        && code != OwnCode::Client
+        && let Some(what) = elsewhere
+    {
         let code = code.name();
         bail!(Usage::new(format!(
             "{code} runs in this process, and {what} needs another; leave out one of them"
@@ -231,10 +274,12 @@ fn isolation(
 /// Cargo's `target` folder. A doctest or an installed program is not inside it.
 pub(super) fn target_folder() -> PathBuf {
     let program = std::env::current_exe().unwrap_or_default();
-    let is_target =
-        |folder: &&Path| ["CACHEDIR.TAG", ".rustc_info.json"].iter().any(|it| folder.join(it).exists());
-    let named = || PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
-    program.ancestors().find(is_target).map_or_else(named, Path::to_owned)
+    for folder in program.ancestors() {
+        if folder.join("CACHEDIR.TAG").exists() || folder.join(".rustc_info.json").exists() {
+            return folder.to_owned();
+        }
+    }
+    PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))
 }
 
 /// A runtime whose end does not wait for a thread that a handler blocks.

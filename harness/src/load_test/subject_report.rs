@@ -110,17 +110,17 @@ impl SubjectReport {
         own
     }
 
-    pub(super) fn all_of(record: &record::Run, point: &[String]) -> Vec<Self> {
+    pub(super) fn all_in_record(record: &record::Run, point: &[String]) -> Vec<Self> {
         let run = &Run::decode(record);
         let concluded = Conclusion::of(run).subjects;
         run.subjects
             .iter()
             .zip(concluded)
-            .map(|(subject, concluded)| Self::of(run, subject, concluded, point))
+            .map(|(subject, concluded)| Self::in_run(run, subject, concluded, point))
             .collect()
     }
 
-    fn of(run: &Run, subject: &Subject, concluded: SubjectConclusion, point: &[String]) -> Self {
+    fn in_run(run: &Run, subject: &Subject, concluded: SubjectConclusion, point: &[String]) -> Self {
         let SubjectConclusion { name, counts, verdict, highest_per_s, errors, .. } = concluded;
         let figures = MainFigures::of(run, subject);
         let [p50, p95, p99] = latencies(&figures);
@@ -157,13 +157,13 @@ impl SubjectReport {
             dead_letters: consumers.iter().map(|figures| figures.dead_lettered).sum(),
             consumer_restarts: subject.trials.iter().map(|trial| trial.consumer_restarts).sum(),
             errors,
-            phases: subject.summary.keys().map(|phase| PhaseReport::of(run, subject, phase)).collect(),
+            phases: subject.summary.keys().map(|phase| PhaseReport::in_run(run, subject, phase)).collect(),
         }
     }
 }
 
 impl PhaseReport {
-    fn of(run: &Run, subject: &Subject, phase: &str) -> Self {
+    fn in_run(run: &Run, subject: &Subject, phase: &str) -> Self {
         let figures = MainFigures::of_phase(run, subject, phase);
         let [p50, p95, p99] = latencies(&figures);
         Self { name: phase.to_owned(), p50, p95, p99, throughput_per_s: figures.throughput_per_s }

@@ -22,7 +22,9 @@ pub(super) fn show(
     let servers: Result<Vec<_>, _> = addresses.iter().map(|text| server_at(text)).collect();
     let servers = servers.map_err(|reason| Usage::new(format!("--at: {reason}")))?;
     let placement = placement.for_examining(&servers)?;
-    placement.iter().flat_map(|it| &it.warning).for_each(|text| say(&format!("warning: {text}")));
+    if let Some(warning) = placement.as_ref().and_then(|placement| placement.warning.as_ref()) {
+        say(&format!("warning: {warning}"));
+    }
     runtime()?.block_on(async {
         let Some(placement) = placement else {
             return print_all(&servers, as_json, async |index| {
@@ -46,7 +48,8 @@ async fn print_all(
     as_json: bool,
     examine: impl AsyncFn(usize) -> anyhow::Result<Vec<(String, String)>>,
 ) -> anyhow::Result<Exit> {
-    let (mut exit, mut all) = (Exit::Done, Vec::new());
+    let mut exit = Exit::Done;
+    let mut all = Vec::new();
     for (index, (server, external)) in servers.iter().enumerate() {
         let rows = examine(index).await.unwrap_or_else(|error| {
             exit = Exit::Failed;
@@ -58,9 +61,9 @@ async fn print_all(
             all.push(json!({ "backend": server, "address": external.shown(), "findings": findings }));
         } else {
             print(&format!("{server} at {}", external.shown()));
-            rows.iter().for_each(|(topic, text)| {
-                print(&format!("  {topic:11} {}", text.replace(char::is_control, " ")))
-            });
+            for (topic, text) in &rows {
+                print(&format!("  {topic:11} {}", text.replace(char::is_control, " ")));
+            }
         }
     }
     if as_json {

@@ -3,7 +3,8 @@
 use clap::Args;
 use queuebench_reports::gate::Slo;
 
-use super::load::ShapeFlags;
+use super::load::KeyFlags;
+use super::recorded::Recorded;
 use super::run::RunFlags;
 use super::{Output, set_value};
 use crate::run::experiment::Request;
@@ -26,21 +27,21 @@ pub(crate) struct Capacity {
     #[arg(long, value_name = "NAME|FILE")]
     profile: Option<String>,
     #[command(flatten)]
-    shape: ShapeFlags,
+    keys: KeyFlags<false>,
     #[command(flatten)]
     search: SearchFlags,
     #[command(flatten)]
-    options: RunFlags,
+    options: Recorded<RunFlags>,
 }
 
 impl Capacity {
     pub(super) fn fill(self, request: &mut Request) -> Output {
         request.backends = self.backends;
         request.profile = self.profile;
-        request.options.load.slo = self.slo;
-        self.shape.fill(&mut request.options.load.shape);
+        request.question.slo = self.slo;
+        self.keys.fill(&mut request.load);
         self.search.fill(&mut request.search);
-        self.options.fill(&mut request.options)
+        self.options.fill(request)
     }
 }
 

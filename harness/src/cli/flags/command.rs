@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::capacity::Capacity;
 use super::load::LoadFlags;
+use super::recorded::Recorded;
 use super::run::RunFlags;
 use super::service::ServiceFlags;
 use super::{Output, set};
@@ -23,7 +24,7 @@ pub(crate) enum Command {
         /// A built-in profile or a file; also an OpenMessaging workload (.yaml) or k6 options (.json)
         file: PathBuf,
         #[command(flatten)]
-        options: RunFlags,
+        options: Recorded<RunFlags>,
         #[command(flatten)]
         load: LoadFlags,
     },
@@ -35,7 +36,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAME|FILE")]
         profile: Option<String>,
         #[command(flatten)]
-        options: RunFlags,
+        options: Recorded<RunFlags>,
         #[command(flatten)]
         load: LoadFlags,
     },
@@ -59,7 +60,7 @@ pub(crate) enum Compare {
         #[arg(long, value_name = "NAME|FILE")]
         profile: Option<String>,
         #[command(flatten)]
-        options: RunFlags,
+        options: Recorded<RunFlags>,
         #[command(flatten)]
         load: LoadFlags,
     },
@@ -79,7 +80,7 @@ pub(crate) enum Compare {
         #[command(flatten)]
         shape: PipelineFlags,
         #[command(flatten)]
-        options: RunFlags,
+        options: Recorded<RunFlags>,
         #[command(flatten)]
         load: LoadFlags,
     },
@@ -92,7 +93,7 @@ pub(crate) enum Compare {
         #[arg(long, value_name = "NAME|FILE")]
         profile: Option<String>,
         #[command(flatten)]
-        options: RunFlags,
+        options: Recorded<RunFlags>,
         #[command(flatten)]
         load: LoadFlags,
     },
@@ -100,35 +101,44 @@ pub(crate) enum Compare {
 
 impl Command {
     pub(crate) fn into_request(self) -> (Request, Output) {
-        let mut request = Request::default();
-        let (kind, backends, profile, options, load) = match self {
+        let usual = Request::default();
+        match self {
             Self::Compare(Compare::Queues { backends, profile, options, load }) => {
-                (Kind::Queues, backends, profile, options, load)
+                with_shared_flags(Request { kind: Kind::Queues, backends, profile, ..usual }, options, load)
             }
             Self::Compare(Compare::Pipeline { backends, profile, shape, options, load }) => {
+                let mut request = Request { kind: Kind::Pipeline, backends, profile, ..usual };
                 shape.fill(&mut request.pipeline);
-                (Kind::Pipeline, backends, profile, options, load)
+                with_shared_flags(request, options, load)
             }
             Self::Compare(Compare::Kv { backends, profile, options, load }) => {
-                (Kind::Stores, backends, profile, options, load)
+                with_shared_flags(Request { kind: Kind::Stores, backends, profile, ..usual }, options, load)
             }
             Self::Run { file, options, load } => {
-                (Kind::Profile, Vec::new(), Some(file.display().to_string()), options, load)
+                let profile = Some(file.display().to_string());
+                with_shared_flags(Request { kind: Kind::Profile, profile, ..usual }, options, load)
             }
             Self::Load { service, profile, options, load } => {
-                request.service = service.into_options();
-                (Kind::Service, Vec::new(), profile, options, load)
+                let service = service.into_options();
+                with_shared_flags(Request { kind: Kind::Service, service, profile, ..usual }, options, load)
             }
             Self::Capacity(capacity) => {
-                request.kind = Kind::Capacity;
+                let mut request = Request { kind: Kind::Capacity, ..usual };
                 let output = capacity.fill(&mut request);
-                return (request, output);
+                (request, output)
             }
-        };
-        load.fill(&mut request.options.load);
-        let output = options.fill(&mut request.options);
-        (Request { kind, backends, profile, ..request }, output)
+        }
     }
+}
+
+fn with_shared_flags(
+    mut request: Request,
+    options: Recorded<RunFlags>,
+    load: LoadFlags,
+) -> (Request, Output) {
+    load.fill(&mut request);
+    let output = options.fill(&mut request);
+    (request, output)
 }
 
 /// The pipeline's processor counts and soak duration.

@@ -1,20 +1,19 @@
-//! The flags that describe a load and its objective without a profile.
+//! The flags that set keys of the profile, and those of the objective.
 
-use clap::Args;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use queuebench_reports::gate::Slo;
 
 use super::set;
-use crate::run::experiment::load::{LoadOptions, ShapeOptions};
-use crate::units::{Rate, Size, Span};
+use crate::run::experiment::Request;
+use crate::run::experiment::assignment::{Assignment, Origin};
+use crate::run::experiment::key_flags::{KEY_FLAGS, KeyFlag};
+use crate::run::experiment::load::LoadOptions;
 
-/// Each flag of the load sets the profile's key of the same name.
+/// The flags of a load and of its objective.
 #[derive(Debug, Args)]
 pub(crate) struct LoadFlags {
-    /// Rate of every open phase, like `500/s`
-    #[arg(long, value_name = "RATE")]
-    rate: Option<Rate>,
     #[command(flatten)]
-    shape: ShapeFlags,
+    keys: KeyFlags<true>,
     /// An objective, like `p99<100ms` (end to end); may be given more than once. Exit code 3 when no system meets it
     #[arg(long, value_name = "EXPR")]
     slo: Vec<Slo>,
@@ -25,69 +24,66 @@ pub(crate) struct LoadFlags {
 }
 
 impl LoadFlags {
-    pub(crate) fn fill(self, load: &mut LoadOptions) {
-        set(&mut load.rate, self.rate);
-        set(&mut load.headroom, self.headroom);
-        load.slo.extend(self.slo);
-        self.shape.fill(&mut load.shape);
+    pub(super) fn fill(self, request: &mut Request) {
+        self.keys.fill(&mut request.load);
+        request.question.slo.extend(self.slo);
+        set(&mut request.question.headroom, self.headroom);
     }
 }
 
-/// The flags of a load but for its rate.
-#[derive(Debug, Args)]
-pub(crate) struct ShapeFlags {
-    /// Size of a message, like `2KiB`
-    #[arg(long, value_name = "SIZE")]
-    payload: Option<Size>,
-    /// A consumer's time for each message, like `20ms`
-    #[arg(long, value_name = "SPAN")]
-    work: Option<Span>,
-    /// Topics, each with its own producers and consumers. The rate is the total of all
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    topics: Option<u16>,
-    /// Producers of each topic, each with its own client. They share the rate
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    producers: Option<u16>,
-    /// Consumers that share the messages
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    consumers: Option<u16>,
-    /// Consumer groups. Each has its own consumers, and gets every message. With 0, the load only publishes
-    #[arg(long, value_name = "N")]
-    groups: Option<u16>,
-    /// Messages that each consumer works on at once
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    concurrency: Option<u16>,
-    /// Unacknowledged messages that a consumer may have at once [default: the profile's; without a profile, enough for
-    /// 10ms of --work, and at least 1 for each worker]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    prefetch: Option<u16>,
-    /// Partitions of a topic [default: the profile's; without one, as many as --consumers and at least 4]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    partitions: Option<u16>,
-    /// Length of each measured phase [default: the profile's; without one, 5s to 60s for --rate and --work]
-    #[arg(long, value_name = "SPAN")]
-    duration: Option<Span>,
+/// A flag for each entry of [`KEY_FLAGS`]. A capacity search chooses its own rates, so it has no `--rate`.
+#[derive(Debug)]
+pub(super) struct KeyFlags<const HAS_RATE: bool> {
+    given: Vec<Assignment>,
 }
 
-impl ShapeFlags {
-    pub(crate) fn fill(self, shape: &mut ShapeOptions) {
-        set(&mut shape.payload, self.payload);
-        set(&mut shape.work, self.work);
-        set(&mut shape.topics, self.topics);
-        set(&mut shape.producers, self.producers);
-        set(&mut shape.consumers, self.consumers);
-        set(&mut shape.groups, self.groups);
-        set(&mut shape.concurrency, self.concurrency);
-        set(&mut shape.prefetch, self.prefetch);
-        set(&mut shape.partitions, self.partitions);
-        set(&mut shape.duration, self.duration);
+impl<const HAS_RATE: bool> KeyFlags<HAS_RATE> {
+    fn offered() -> impl Iterator<Item = &'static KeyFlag> {
+        KEY_FLAGS.iter().filter(|flag| HAS_RATE || flag.key != "rate")
+    }
+
+    pub(super) fn fill(self, load: &mut LoadOptions) {
+        for assignment in self.given {
+            load.assign(assignment);
+        }
     }
 }
 
+impl<const HAS_RATE: bool> Args for KeyFlags<HAS_RATE> {
+    fn augment_args(command: Command) -> Command {
+        command.args(Self::offered().map(argument))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<const HAS_RATE: bool> FromArgMatches for KeyFlags<HAS_RATE> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = Self::offered().filter_map(|flag| matches.get_one::<Assignment>(flag.key));
+        Ok(Self { given: given.cloned().collect() })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+fn argument(flag: &'static KeyFlag) -> Arg {
+    Arg::new(flag.key)
+        .long(flag.key)
+        .value_name(flag.value_name)
+        .help(flag.help)
+        .action(clap::ArgAction::Set)
+        .value_parser(move |text: &str| Assignment::from_flag(flag, text, Origin::Flag))
+}
+
+/// Reads `2` or `2x`.
 fn factor(text: &str) -> Result<f64, &'static str> {
-    text.trim_end_matches(['x', 'X', '×'])
-        .parse()
-        .ok()
-        .filter(|factor| (1.0..=1_000.0).contains(factor))
-        .ok_or("want a number from 1 to 1000")
+    match text.trim_end_matches(['x', 'X', '×']).parse() {
+        Ok(factor) if (1.0..=1_000.0).contains(&factor) => Ok(factor),
+        _ => Err("want a number from 1 to 1000"),
+    }
 }

@@ -7,23 +7,19 @@ use clap::{Args, ValueEnum};
 use queuebench_reports::run::parse_name;
 
 use super::placement::PlacementFlags;
+use super::recorded::Recorded;
 use super::servers::{ServerFlags, ViaArg};
 use super::{Output, set, set_value};
 use crate::metrics::parse_address;
+use crate::run::experiment::assignment::Assignment;
 use crate::run::experiment::gate_options::GateOptions;
-use crate::run::experiment::options::{RUNS_FOLDER, RunOptions, parse_trials};
 use crate::run::experiment::scenario::Scenario;
+use crate::run::experiment::{RUNS_FOLDER, Request};
 use crate::units::Span;
 
 /// Flags shared by `compare`, `run` and `capacity`.
 #[derive(Debug, Args)]
 pub(crate) struct RunFlags {
-    /// Trials per system, overriding the profile; `auto` continues until the main comparisons are decided
-    #[arg(long, value_name = "N|auto", value_parser = parse_trials)]
-    trials: Option<u32>,
-    /// Time limit of a run with `auto` trials, once its servers are built [default: the profile's]
-    #[arg(long, value_name = "SPAN")]
-    budget: Option<Span>,
     /// A soak test: add one trial of this length for each system. After a curve, that trial runs at the highest rate that
     /// the system kept up with. 0s skips it [default: 1m to 2m for --slo on servers that the run starts, unless --trials
     /// or --duration is given]
@@ -36,9 +32,6 @@ pub(crate) struct RunFlags {
     /// Leave the curve out
     #[arg(long, overrides_with = "curve")]
     no_curve: bool,
-    /// Processes that load a system at once, overriding the profile
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
-    shards: Option<u16>,
     /// Inject this fault during the longest measured phase, instead of the profile's faults; several, separated by
     /// commas, follow one another
     #[arg(long, value_enum, value_delimiter = ',', value_name = "NAME")]
@@ -89,28 +82,32 @@ pub(crate) struct RunFlags {
     placement: PlacementFlags,
 }
 
-impl RunFlags {
-    pub(crate) fn fill(self, options: &mut RunOptions) -> Output {
-        set(&mut options.name, self.name);
-        set(&mut options.trials, self.trials);
-        set(&mut options.budget, self.budget);
-        set(&mut options.hold, self.hold);
-        set(&mut options.curve, (self.curve || self.no_curve).then_some(self.curve));
-        set(&mut options.shards, self.shards);
-        set(&mut options.upgrade_to, self.upgrade_to);
-        set(&mut options.metrics, self.metrics);
-        options.faults.extend(self.faults);
-        options.set.extend(self.set);
-        options.sweep.extend(self.sweep);
-        options.require.extend(self.require);
-        options.allow_programs |= self.allow_programs;
-        set_value(&mut options.via, self.via.map(Into::into));
-        set_value(&mut options.seed, self.seed);
-        set_value(&mut options.out, self.out);
-        self.place.fill(&mut options.place);
-        self.gates.fill(&mut options.gates);
-        self.placement.fill(&mut options.placement);
-        Output { dry_run: self.dry_run, json: self.json }
+impl Recorded<RunFlags> {
+    pub(super) fn fill(self, request: &mut Request) -> Output {
+        let flags = self.record_in(&mut request.flags);
+
+        request.load.set.extend(flags.set.iter().map(|word| Assignment::from_set(word)));
+        request.load.sweep.extend(flags.sweep);
+        request.load.faults.extend(flags.faults);
+        set(&mut request.load.upgrade_to, flags.upgrade_to);
+
+        set(&mut request.question.hold, flags.hold);
+        if flags.curve || flags.no_curve {
+            request.question.curve = Some(flags.curve);
+        }
+
+        set_value(&mut request.servers.sources.via, flags.via.map(Into::into));
+        flags.place.fill(&mut request.servers);
+        flags.gates.fill(&mut request.gates);
+        flags.placement.fill(&mut request.placement);
+
+        request.allow_programs |= flags.allow_programs;
+        request.require.extend(flags.require);
+        set_value(&mut request.seed, flags.seed);
+        set(&mut request.name, flags.name);
+        set_value(&mut request.out, flags.out);
+        set(&mut request.metrics, flags.metrics);
+        Output { dry_run: flags.dry_run, json: flags.json }
     }
 }
 

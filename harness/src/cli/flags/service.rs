@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use crate::profile::MessageSource;
 use crate::run::experiment::service::ServiceOptions;
 use crate::subject::service::{Expectation, IdPlace, Then};
 use crate::units::Span;
@@ -68,44 +69,26 @@ pub(crate) struct ServiceFlags {
 
 impl ServiceFlags {
     pub(crate) fn into_options(self) -> ServiceOptions {
-        let Self {
-            to,
-            message,
-            fill_binary,
-            key,
-            header,
-            field,
-            group,
-            then,
-            dead_letters,
-            results,
-            id_place,
-            expect,
-            results_per_message,
-            results_key,
-            timeout,
-            drain_deadline,
-        } = self;
-        let message = crate::profile::MessageSource {
-            path: message,
-            key,
-            headers: header.into_iter().collect(),
-            fill_binary,
+        let message = MessageSource {
+            path: self.message,
+            key: self.key,
+            headers: self.header.into_iter().collect(),
+            fill_binary: self.fill_binary,
         };
         ServiceOptions {
-            to,
+            to: self.to,
             message,
-            field,
-            group,
-            then,
-            dead_letters,
-            results,
-            id_place,
-            expect,
-            results_per_message,
-            results_key,
-            timeout,
-            drain_deadline,
+            field: self.field,
+            group: self.group,
+            then: self.then,
+            dead_letters: self.dead_letters,
+            results: self.results,
+            id_place: self.id_place,
+            expect: self.expect,
+            results_per_message: self.results_per_message,
+            results_key: self.results_key,
+            timeout: self.timeout,
+            drain_deadline: self.drain_deadline,
         }
     }
 }

@@ -15,7 +15,9 @@ use crate::load_test::runner::target_folder;
 use crate::load_test::{Error, ErrorKind};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::program;
+use crate::run::experiment::assignment::read_value;
 use crate::run::experiment::checks::check_settings;
+use crate::run::experiment::key_flags::within;
 use crate::run::experiment::record::{short_id, uuid_seed};
 use crate::run::experiment::scenario::{self, Scenario};
 use crate::run::experiment::{Remarks, faults, servers};
@@ -60,7 +62,7 @@ pub(super) fn run(
     let prepared = program::runtime().and_then(|runtime| Ok((runtime, Keeper::new(builder, stop)?)));
     let (runtime, mut keeper) = match prepared {
         Ok(prepared) => prepared,
-        Err(error) => return drop(ready.send(Err(Error::of(error)))),
+        Err(error) => return drop(ready.send(Err(Error::from_cause(error)))),
     };
     runtime.block_on(Box::pin(async {
         let started = Box::pin(keeper.start()).await;
@@ -70,7 +72,7 @@ pub(super) fn run(
         while let Some(Some(FaultOrder { scenario, length, done })) =
             stop.run_until_cancelled(orders.recv()).await
         {
-            drop(done.send(keeper.inject(scenario, length).await.map_err(Error::of)));
+            drop(done.send(keeper.inject(scenario, length).await.map_err(Error::from_cause)));
         }
         keeper.servers.stop().await;
     }));
@@ -167,7 +169,7 @@ impl<'a> Keeper<'a> {
             return Some("needs replicas: give .replicas() to `Broker::builder`".to_owned());
         }
         let mut needed = self.profile.clone();
-        needed.set_timeline(vec![fault.clone()]);
+        needed.faults = vec![fault.clone()];
         if needed.cuts() && !self.profile.cuts() || needed.breaks_disks() && !self.profile.breaks_disks() {
             let name = scenario.name();
             return Some(format!(
@@ -195,7 +197,7 @@ fn describe(builder: &BrokerBuilder) -> anyhow::Result<(Profile, SubjectRequest)
     let mut subject = SubjectRequest::new(&name, &profile, None).map_err(wrong)?;
     let is_broker = subject.parts().len() == 1 && backend != Backend::Kv && !backend.has_own_processes();
     ensure!(is_broker, wrong(format!("{name} is no broker; want a server like nats, postgres or etcd")));
-    let replicas = crate::load_test::within(builder.replicas, &(1..=5));
+    let replicas = within(builder.replicas, &(1..=5));
     let replicas = replicas.map_err(|reason| Error::of_method("replicas", &reason))?;
     subject.overrides.insert(Deployment::FOR_SERVICE.to_owned(), builder.is_stock.into());
     // By default a store has three members.
@@ -203,15 +205,13 @@ fn describe(builder: &BrokerBuilder) -> anyhow::Result<(Profile, SubjectRequest)
         subject.overrides.insert("replicas".to_owned(), replicas.into());
     }
     if !builder.settings.is_empty() {
-        // A value is read as on the command line: as TOML, or else as a string.
-        let typed = |text: &str| text.parse().unwrap_or_else(|_| toml::Value::from(text));
-        let settings = builder.settings.iter().map(|(key, value)| (key.clone(), typed(value)));
+        let settings = builder.settings.iter().map(|(key, value)| (key.clone(), read_value(value)));
         subject
             .overrides
             .insert(Deployment::SERVER_SETTINGS.to_owned(), settings.collect::<toml::Table>().into());
     }
     let prepared: Result<Vec<Scenario>, String> = builder.prepared.iter().map(|name| name.parse()).collect();
     let prepared = prepared.map_err(|reason| Error::of_method("prepare_for", &reason))?;
-    profile.set_timeline(scenario::in_profile(&prepared, &profile));
+    profile.faults = scenario::in_profile(&prepared, &profile);
     Ok((profile, subject))
 }

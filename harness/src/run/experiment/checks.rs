@@ -1,10 +1,14 @@
 //! What a run checks before it starts anything, and `profiles check` with it.
 
-use queuebench_queue::Durability;
 use queuebench_reports::gate::Gate;
-use queuebench_testcontainers::{External, Server};
+use queuebench_testcontainers::{Server, Via};
 
-use super::{Gates, Remarks, Usage};
+use super::gates::Gates;
+use super::point::Point;
+use super::servers::{Sources, has_own_address};
+use super::systems::subjects_of;
+use super::usage::{Remarks, Usage};
+use super::{faults, platform};
 use crate::profile::Profile;
 use crate::subject::{
     BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
@@ -15,16 +19,19 @@ use crate::units::Size;
 /// default subjects cannot do is a warning.
 pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'_>) -> anyhow::Result<()> {
     let gates: Result<_, _> = profile.gates.iter().map(|text| text.parse::<Gate>()).collect();
-    let gates = Gates { gates: gates.map_err(|e| Usage::new(e.to_string()))?, baseline: None };
+    let gates = Gates { gates: gates.map_err(|error| Usage::new(error.to_string()))?, baseline: None };
     let subjects = subjects_of(profile, None)?;
+    let sources = Sources::default();
     let settings =
-        check_settings(profile, &subjects, longest, &|server| External::from_env(server).is_some(), remarks);
+        check_settings(profile, &subjects, longest, &|server| sources.is_external(server), remarks);
     if profile.subjects.is_empty() {
         if let Err(error) = settings {
             remarks.warn(&format!("`run` refuses it for the default systems: {error}"));
         }
-        let any = BackendName::all().filter_map(|kind| SubjectRequest::new(&kind.name, profile, None).ok());
-        return Ok(check_gates(&gates, profile, &any.collect::<Vec<_>>())?);
+        let possible: Vec<_> = BackendName::all()
+            .filter_map(|kind| SubjectRequest::new(&kind.name, profile, None).ok())
+            .collect();
+        return Ok(check_gates(&gates, profile, &possible)?);
     }
     check_gates(&gates, profile, &subjects)?;
     if !profile.users.is_empty() {
@@ -33,8 +40,75 @@ pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'
     settings
 }
 
+/// Checks that this machine and the point's subjects can run its profile.
+pub(super) fn check_point(
+    Point { profile, subjects, .. }: &Point,
+    sources: &Sources,
+    may_have_addresses_in_pods: bool,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<()> {
+    faults::check(profile, subjects, sources.via)?;
+    check_users(profile, subjects)?;
+    check_given_servers(sources, subjects)?;
+    if !may_have_addresses_in_pods {
+        check_brokers_of_services(sources, subjects)?;
+    }
+    let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
+    check_settings(profile, subjects, longest, &|server| sources.is_external(server), remarks)?;
+    Ok(platform::check(profile, subjects, sources)?)
+}
+
+/// Simulated users need a pipeline subject and a build with the `journeys` feature.
+fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    if profile.users.is_empty() {
+        return Ok(());
+    }
+    check_pipelines(profile, subjects)?;
+    if cfg!(feature = "journeys") {
+        return Ok(());
+    }
+    let name = &profile.name;
+    Err(Usage::new(format!(
+        "profile {name} has users, which this program was built without: `cargo journeys compare pipeline --profile \
+         {name}` builds it with them"
+    )))
+}
+
+/// Rejects an `--at` that conflicts with `--via` or that no subject uses.
+fn check_given_servers(Sources { via, given }: &Sources, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    for (server, _) in given {
+        if *via != Via::Auto {
+            return Err(Usage::new(format!(
+                "--at gives a {server} that runs already, and --via {via} starts one"
+            )));
+        }
+        if !subjects.iter().any(|subject| subject.backend.server_kinds().contains(server)) {
+            return Err(Usage::new(format!("--at gives a {server}, which no system of this run uses")));
+        }
+    }
+    Ok(())
+}
+
+/// A broker that the run started would have no service behind it.
+fn check_brokers_of_services(sources: &Sources, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    for subject in subjects {
+        if !subject.backend.is_service() || has_own_address(subject) {
+            continue;
+        }
+        if let Some(server) =
+            subject.backend.server_kinds().iter().find(|server| !sources.is_external(**server))
+        {
+            let name = &subject.name;
+            return Err(Usage::new(format!(
+                "{name} needs the address of its broker: give `--at {server}=…`, or the key `at`"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Simulated users need pipelines.
-pub(crate) fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let name = &profile.name;
     if let Some(other) = subjects.iter().find(|subject| subject.backend.of_pipeline().is_none()) {
         let other = &other.name;
@@ -46,27 +120,16 @@ pub(crate) fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) ->
     Ok(())
 }
 
-/// The subjects that a profile names, or the default subjects if it names none.
-pub(crate) fn subjects_of(
-    profile: &Profile,
-    durability: Option<Durability>,
-) -> Result<Vec<SubjectRequest>, Usage> {
-    let mut names: Vec<_> = profile.subjects.keys().cloned().collect();
-    if names.is_empty() {
-        names = super::systems::default_backends(profile).iter().map(|b| b.name().to_owned()).collect();
-    }
-    names.iter().map(|name| SubjectRequest::new(name, profile, durability).map_err(Usage::new)).collect()
-}
-
 /// Every gate must name subjects and phases of the run.
-pub(crate) fn check_gates(
+pub(super) fn check_gates(
     gates: &Gates,
     profile: &Profile,
     subjects: &[SubjectRequest],
 ) -> Result<(), Usage> {
-    let names: Vec<_> = subjects.iter().map(|s| s.name.as_str()).collect();
-    let phases: Vec<_> = profile.phases.iter().filter(|p| p.measured).map(|p| p.name.as_str()).collect();
-    gates.check_names(&names, &phases).map_err(|e| Usage::new(e.to_string()))
+    let names: Vec<_> = subjects.iter().map(|subject| subject.name.as_str()).collect();
+    let phases: Vec<_> =
+        profile.phases.iter().filter(|phase| phase.measured).map(|phase| phase.name.as_str()).collect();
+    gates.check_names(&names, &phases).map_err(|error| Usage::new(error.to_string()))
 }
 
 /// Every subject must take its settings, and messages of `longest`. `is_given` tells the servers that run already.
@@ -77,39 +140,112 @@ pub(crate) fn check_settings(
     is_given: &dyn Fn(Server) -> bool,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
-    let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.obstacle(profile)?)));
-    if let Some(reasons) = unable.collect::<Option<Vec<_>>>().filter(|reasons| !reasons.is_empty()) {
-        return Err(Usage::new(format!(
-            "no system can run profile {}; {}",
-            profile.name,
-            reasons.join("; ")
-        ))
-        .into());
-    }
+    check_any_is_able(profile, subjects)?;
     for subject in subjects {
         for remark in subject.tables_without_effect() {
             remarks.warn(&remark);
         }
-        let is_external = |server| Deployment::of(subject).at.is_some() || is_given(server);
-        let external: Vec<_> =
-            subject.backend.server_kinds().iter().copied().filter(|server| is_external(*server)).collect();
-        let asks_for_members =
-            subject.overrides.contains_key("replicas") && Deployment::of(subject).replicas > 1;
-        if subject.backend.traits().replicas == Replicas::Members && asks_for_members && !external.is_empty()
-        {
-            let message = format!("{} runs already, so `replicas` cannot choose its members", subject.name);
-            return Err(Usage::new(message).into());
-        }
-        let config =
-            configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?.json;
-        let limit = longest_message(subject.backend, &config, is_external);
-        let limit = limit.map(|bytes| Size(bytes as u64));
-        if let Some(limit) = limit.filter(|limit| longest > *limit) {
-            let (profile, subject) = (&profile.name, &subject.name);
-            let message =
-                format!("profile {profile} has messages of {longest}, and {subject} takes at most {limit}");
-            return Err(Usage::new(message).into());
-        }
+        check_settings_of_subject(profile, subject, longest, &|server| {
+            has_own_address(subject) || is_given(server)
+        })?;
     }
     Ok(())
+}
+
+/// A run skips a subject that cannot run the profile, but it needs one that can.
+fn check_any_is_able(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    let mut reasons = Vec::new();
+    for subject in subjects {
+        let Some(obstacle) = subject.obstacle(profile) else { return Ok(()) };
+        reasons.push(format!("{}: {obstacle}", subject.name));
+    }
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(Usage::new(format!("no system can run profile {}; {}", profile.name, reasons.join("; "))))
+}
+
+fn check_settings_of_subject(
+    profile: &Profile,
+    subject: &SubjectRequest,
+    longest: Size,
+    is_external: &dyn Fn(Server) -> bool,
+) -> anyhow::Result<()> {
+    let name = &subject.name;
+    let mut external = subject.backend.server_kinds().to_vec();
+    external.retain(|server| is_external(*server));
+    let asks_for_members = subject.backend.traits().replicas == Replicas::Members
+        && subject.overrides.contains_key("replicas")
+        && Deployment::of(subject).replicas > 1;
+    if asks_for_members && !external.is_empty() {
+        return Err(
+            Usage::new(format!("{name} runs already, so `replicas` cannot choose its members")).into()
+        );
+    }
+    let config = configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?.json;
+    let Some(limit_bytes) = longest_message(subject.backend, &config, is_external) else { return Ok(()) };
+    let limit = Size(limit_bytes as u64);
+    if longest > limit {
+        let message =
+            format!("profile {} has messages of {longest}, and {name} takes at most {limit}", profile.name);
+        return Err(Usage::new(message).into());
+    }
+    Ok(())
+}
+
+/// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
+/// must match this run. The variable covers all runs on a machine, so its entries need not.
+pub(super) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>, Usage> {
+    let variable = std::env::var("QUEUEBENCH_REQUIRE").unwrap_or_default();
+    let is_from_variable = flag.is_empty();
+    let words: Vec<&str> = if is_from_variable {
+        variable.split(',').collect()
+    } else {
+        flag.iter().map(String::as_str).collect()
+    };
+    let mut required = Vec::new();
+    for word in words.into_iter().map(str::trim).filter(|word| !word.is_empty()) {
+        if word == "all" {
+            return Ok(subjects.iter().map(|subject| subject.name.clone()).collect());
+        }
+        let meant = meant_by(word, subjects);
+        // Tests read the same variable, and it may name a provisioner for them.
+        let is_for_tests = is_from_variable && ["docker", "native"].contains(&word);
+        if meant.is_empty() && !is_for_tests {
+            // Otherwise the run could pass without the subject that was meant.
+            word.parse::<BackendName>().map_err(|error| Usage::new(format!("--require: {error}")))?;
+            if !is_from_variable {
+                return Err(Usage::naming(|names| {
+                    format!(
+                        "--require names {word}, but no system in {} or the profile matches it or needs it",
+                        names.backends
+                    )
+                }));
+            }
+        }
+        required.extend(meant);
+    }
+    Ok(required)
+}
+
+/// The names of the subjects and of the server that an entry of `--require` means. A backend means all subjects of that kind,
+/// and a queue also the pipelines over it.
+fn meant_by(word: &str, subjects: &[SubjectRequest]) -> Vec<String> {
+    let is_subject = subjects.iter().any(|subject| subject.name == word);
+    let kind = match word.parse::<BackendName>() {
+        // A subject that is called `pg` means only itself.
+        Ok(kind) if kind.name == word || !is_subject => Some(kind),
+        _ => None,
+    };
+    let mut meant = Vec::new();
+    for subject in subjects {
+        if subject.name == word || kind.as_ref().is_some_and(|kind| kind.covers(subject)) {
+            meant.push(subject.name.clone());
+        }
+    }
+    let mut servers = subjects.iter().flat_map(|subject| subject.backend.server_kinds());
+    if servers.any(|server| server.name() == word) {
+        meant.push(word.to_owned());
+    }
+    meant
 }

@@ -1,78 +1,115 @@
-//! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the code that all comparisons share.
+//! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the comparison of a load test's own code.
 
 use indexmap::IndexSet;
-use queuebench_testcontainers::{External, Server, Via};
+use queuebench_queue::Durability;
 
-use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
-use super::options::{RunOptions, load_profile};
-use super::resolve::Draft;
-use super::{Remarks, Task, Usage, faults, quoted};
+use super::command_line::{flag, quoted};
+use super::draft::Draft;
+use super::key_flags::{Scope, SystemKind};
+use super::load::LoadOptions;
+use super::systems::{has_test_store, subjects_of};
+use super::usage::Usage;
 use crate::profile::Profile;
-use crate::subject::{Backend, BackendName, Family, SubjectRequest};
+use crate::subject::{Backend, BackendName, SubjectRequest};
 
 /// The default load of a load test's store.
-pub(super) const OWN_STORE_PROFILE: &str = "kv-mixed";
+pub(super) const TEST_STORE_PROFILE: &str = "kv-mixed";
 
-/// Compares backends under one profile.
+/// The built-in profile that suits the flags, for queues under no named profile.
+pub(super) fn default_profile(load: &LoadOptions, has_objective: bool) -> Result<&'static str, Usage> {
+    let swept_keys = load.swept_keys();
+    let sweeps_work = swept_keys.iter().any(|key| key.rsplit('.').next() == Some("work"));
+    if load.has("rate") || swept_keys.contains(&"rate") {
+        Ok("steady")
+    } else if has_objective {
+        Err(Usage::naming(|names| {
+            format!(
+                "{} needs your load: give {} or {}; `queuebench capacity` finds the highest rate",
+                names.slo, names.rate, names.profile
+            )
+        }))
+    } else if load.has("work") || sweeps_work {
+        Ok("jobs")
+    } else {
+        Ok("standard")
+    }
+}
+
+/// Refuses the flags that describe consumers or topics, for `compare pipeline` and `compare kv`.
+pub(super) fn refuse_flags_of_queues(load: &LoadOptions, compared: &str) -> Result<(), Usage> {
+    let Some(useless) = load.useless_for(SystemKind::PipelineOrStore) else { return Ok(()) };
+    Err(Usage::naming(|names| {
+        format!(
+            "{} is for queues; the load of `compare {compared}` has {}, {} and {}",
+            useless.name(names),
+            names.rate,
+            names.payload,
+            names.duration
+        )
+    }))
+}
+
+/// Compares queues under the profile `name`.
 pub(super) fn queues(
     backends: &[BackendName],
-    profile: Option<&str>,
-    options: &mut RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    let profile = profile.map_or_else(|| options.load.choose_profile(&options.sweep), Ok)?;
-    // The default saturates the queue, and a handler would never see most of that.
-    let is_default = options.load.is_whole_load && profile == "standard";
-    let profile = if is_default && options.handler().is_some() { "steady" } else { profile };
-    let queue = |backend: Backend| match backend {
-        Backend::Cluster => {
-            Err(Usage::new(format!("{backend} is not a queue, see `queuebench run cluster`")))
+    name: &str,
+    profile: Profile,
+    load: &LoadOptions,
+    durability: Option<Durability>,
+) -> Result<Draft, Usage> {
+    if profile.phases.iter().any(|phase| phase.operation.is_some()) {
+        return Err(Usage::new(format!(
+            "profile {} has operations of a store: see `queuebench compare kv`",
+            profile.name
+        )));
+    }
+    let backends = or_usual(backends, &Backend::COMPARED);
+    for &BackendName { backend, .. } in &backends {
+        if backend == Backend::Cluster {
+            return Err(Usage::new(format!("{backend} is not a queue, see `queuebench run cluster`")));
         }
-        _ if backend.is_store() => {
-            Err(Usage::new(format!("{backend} is a store, see `queuebench compare kv`")))
+        if backend.is_store() {
+            return Err(Usage::new(format!("{backend} is a store, see `queuebench compare kv`")));
         }
-        _ => Ok(()),
-    };
-    compare_backends("queues", &or_usual(backends, &Backend::COMPARED), queue, profile, options, remarks)
+    }
+    let subjects = subjects_for(&backends, &profile, durability)?;
+    Ok(Draft::rounds("queues", subjects, profile, command("queues", &backends, name, load)))
 }
 
-/// Compares stores under one profile.
+/// Compares stores under the profile `name`.
 pub(super) fn stores(
     backends: &[BackendName],
-    profile: Option<&str>,
-    options: &mut RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    let store = |backend: Backend| match backend.is_store() {
-        true => Ok(()),
-        false => Err(Usage::new(format!("{backend} is not a store; the stores are kv and etcd"))),
-    };
-    let profile = super::systems::choose_profile("kv", profile, &mut options.load)?;
-    compare_backends("kv", &or_usual(backends, &Backend::STORES), store, &profile, options, remarks)
+    name: &str,
+    profile: Profile,
+    load: &LoadOptions,
+    durability: Option<Durability>,
+) -> Result<Draft, Usage> {
+    let backends = or_usual(backends, &Backend::STORES);
+    if let Some(BackendName { backend, .. }) = backends.iter().find(|named| !named.backend.is_store()) {
+        return Err(Usage::new(format!("{backend} is not a store; the stores are kv and etcd")));
+    }
+    let subjects = subjects_for(&backends, &profile, durability)?;
+    Ok(Draft::rounds("kv", subjects, profile, command("kv", &backends, name, load)))
 }
 
-/// Compares the operations of a load test under one profile, or its stores and their rivals.
+/// Compares the operations of a load test, or its stores and their rivals.
 pub(super) fn functions(
-    named: &[BackendName],
-    profile: Option<&str>,
-    options: &mut RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    let has_stores = named.iter().any(|subject| subject.backend.family() == Family::TestStore);
-    // The usual default saturates its subject, which may be somebody's service.
-    let default = if has_stores { OWN_STORE_PROFILE } else { "steady" };
-    let name = profile.map_or_else(|| options.load.choose_profile(&options.sweep).map(|_| default), Ok)?;
-    let profile = load_profile(name, options, remarks)?;
-    let mut subjects = Vec::new();
-    for subject in named {
-        subjects.push(match SubjectRequest::of_function(subject) {
-            Some(own) => own,
-            None => {
-                SubjectRequest::new(&subject.name, &profile, options.place.durability).map_err(Usage::new)?
-            }
-        });
-    }
-    rounds(if has_stores { "kv" } else { "operations" }, subjects, profile, String::new(), options)
+    backends: &[BackendName],
+    profile: Profile,
+    durability: Option<Durability>,
+) -> Result<Draft, Usage> {
+    let compared = if has_test_store(backends) { "kv" } else { "operations" };
+    let subjects = subjects_for(backends, &profile, durability)?;
+    // No command has the test's functions.
+    Ok(Draft::rounds(compared, subjects, profile, String::new()))
+}
+
+/// Runs the profile `name` on the subjects that it names, or on the default subjects if it names none.
+pub(super) fn file(name: &str, profile: Profile, durability: Option<Durability>) -> Result<Draft, Usage> {
+    let subjects = subjects_of(&profile, durability)?;
+    let kinds: IndexSet<_> = subjects.iter().map(|subject| subject.backend.traits().compared).collect();
+    let compared = if kinds.len() == 1 { kinds[0] } else { "queues" };
+    Ok(Draft::rounds(compared, subjects, profile, format!("run {}", quoted(name))))
 }
 
 /// The `named` backends, or the `usual` ones if the request names none.
@@ -80,184 +117,38 @@ pub(super) fn or_usual(named: &[BackendName], usual: &[Backend]) -> Vec<BackendN
     if named.is_empty() { usual.iter().copied().map(BackendName::from).collect() } else { named.to_vec() }
 }
 
-fn compare_backends(
-    compared: &str,
+/// A subject for each backend, with the settings that the profile has for it.
+pub(super) fn subjects_for(
     backends: &[BackendName],
-    check_kind: impl Fn(Backend) -> Result<(), Usage>,
-    profile: &str,
-    options: &RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    let name = profile;
-    let profile = load_profile(profile, options, remarks)?;
-    if compared == "queues" && profile.phases.iter().any(|phase| phase.operation.is_some()) {
-        let message =
-            format!("profile {} has operations of a store: see `queuebench compare kv`", profile.name);
-        return Err(Usage::new(message).into());
-    }
-    let durability = options.place.durability;
-    let mut subjects = Vec::new();
-    for &BackendName { ref name, backend } in backends {
-        check_kind(backend)?;
-        if subjects.iter().any(|s: &SubjectRequest| s.name == *name) {
-            return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)).into());
-        }
-        subjects.push(SubjectRequest::new(name, &profile, durability).map_err(Usage::new)?);
-    }
-    let list: Vec<_> = backends.iter().map(|backend| backend.name.as_str()).collect();
-    let mut command = format!("compare {compared} --backends {}", list.join(","));
-    // With a named profile, no flag would follow from the others.
-    let is_derived =
-        options.load.is_whole_load && (options.load.given().next().is_some() || !options.sweep.is_empty());
-    command.extend((!is_derived).then(|| format!(" --profile {}", quoted(name))));
-    rounds(compared, subjects, profile, command, options)
-}
-
-/// Runs a profile on the subjects that it names, or on the default subjects if it names none.
-pub(super) fn file(name: &str, options: &RunOptions, remarks: Remarks<'_>) -> anyhow::Result<Draft> {
-    let profile = load_profile(name, options, remarks)?;
-    let durability = options.place.durability;
-    let subjects = subjects_of(&profile, durability)?;
-    let words = IndexSet::<_>::from_iter(subjects.iter().map(|subject| subject.backend.traits().compared));
-    let compared = if words.len() == 1 { words[0] } else { "queues" };
-    rounds(compared, subjects, profile, format!("run {}", quoted(name)), options)
-}
-
-/// Asks for rounds of the profile, with its gates and those of the flags.
-pub(super) fn rounds(
-    compared: &str,
-    subjects: Vec<SubjectRequest>,
-    profile: Profile,
-    command: String,
-    options: &RunOptions,
-) -> anyhow::Result<Draft> {
-    let gates = options.gates.read(&profile.gates)?;
-    check_gates(&gates, &profile, &subjects)?;
-    let folder_command = format!("run {}", super::folder_profile::FILE);
-    Ok(Draft {
-        compared: compared.to_owned(),
-        subjects,
-        profile,
-        command,
-        folder_command,
-        gates,
-        task: Task::Rounds,
-        fixed: Vec::new(),
-    })
-}
-
-/// The servers of these subjects that run already.
-pub(crate) fn given_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
-    let is_used =
-        |server: &Server| subjects.iter().any(|subject| subject.backend.server_kinds().contains(server));
-    Server::ALL
-        .into_iter()
-        .filter(is_used)
-        .filter_map(|it| Some((it, external_server(options, it)?)))
-        .collect()
-}
-
-/// Checks that this machine and these subjects can run the profile.
-pub(crate) fn check(
-    options: &RunOptions,
     profile: &Profile,
-    subjects: &[SubjectRequest],
-    remarks: Remarks<'_>,
-) -> anyhow::Result<()> {
-    faults::check(profile, subjects, options.via)?;
-    check_users(profile, subjects)?;
-    check_servers(options, subjects)?;
-    super::service::check_brokers(options, subjects)?;
-    // Find bad files and settings before any server starts.
-    let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
-    let is_given = |server| external_server(options, server).is_some();
-    check_settings(profile, subjects, longest, &is_given, remarks)?;
-    Ok(super::platform::check(profile, subjects, options.via, &is_given)?)
+    durability: Option<Durability>,
+) -> Result<Vec<SubjectRequest>, Usage> {
+    let mut subjects: Vec<SubjectRequest> = Vec::new();
+    for backend in backends {
+        let name = &backend.name;
+        if subjects.iter().any(|earlier| earlier.name == *name) {
+            return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)));
+        }
+        subjects.push(match SubjectRequest::of_function(backend) {
+            Some(of_test) => of_test,
+            None => SubjectRequest::new(name, profile, durability).map_err(Usage::new)?,
+        });
+    }
+    Ok(subjects)
 }
 
-/// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
-/// must match this run. The variable covers all runs on a machine, so its entries need not.
-pub(crate) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>, Usage> {
-    let environment = std::env::var("QUEUEBENCH_REQUIRE").unwrap_or_default();
-    let words: Vec<_> = match flag {
-        [] => environment.split(',').collect(),
-        words => words.iter().map(String::as_str).collect(),
-    };
-    let mut required = Vec::new();
-    for word in words.into_iter().map(str::trim).filter(|word| !word.is_empty()) {
-        if word == "all" {
-            return Ok(subjects.iter().map(|subject| subject.name.clone()).collect());
-        }
-        let kind = word.parse::<BackendName>();
-        // Requiring a queue requires the pipelines over it. Requiring a kind of subject requires all of
-        // that kind.
-        // A subject that is called `pg` means only itself.
-        let is_subject = subjects.iter().any(|subject| subject.name == word);
-        let meant = kind.as_ref().ok().filter(|kind| kind.name == word || !is_subject);
-        let is_meant = |subject: &&SubjectRequest| {
-            subject.name == word || meant.is_some_and(|kind| kind.covers(subject))
-        };
-        let known = required.len();
-        required.extend(subjects.iter().filter(is_meant).map(|subject| subject.name.clone()));
-        let mut servers = subjects.iter().flat_map(|subject| subject.backend.server_kinds());
-        if servers.any(|server| server.name() == word) {
-            required.push(word.to_owned());
-        }
-        // Tests read the same variable, and it may name a provisioner for them.
-        if required.len() > known || flag.is_empty() && ["docker", "native"].contains(&word) {
-            continue;
-        }
-        // Reject an entry that matches nothing: otherwise the run could pass without the subject that was meant.
-        kind.map_err(|error| Usage::new(format!("--require: {error}")))?;
-        if !flag.is_empty() {
-            return Err(Usage::naming(|names| {
-                format!(
-                    "--require names {word}, but no system in {} or the profile matches it or needs it",
-                    names.backends
-                )
-            }));
-        }
-    }
-    Ok(required)
+/// The value of `--backends`.
+pub(super) fn list(backends: &[BackendName]) -> String {
+    let names: Vec<&str> = backends.iter().map(|backend| backend.name.as_str()).collect();
+    names.join(",")
 }
 
-/// Simulated users need a pipeline subject and a build with the `journeys` feature.
-fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
-    if profile.users.is_empty() {
-        return Ok(());
+fn command(compared: &str, backends: &[BackendName], profile_name: &str, load: &LoadOptions) -> String {
+    let mut command = format!("compare {compared} --backends {}", list(backends));
+    // With a named profile, no flag would follow from the others.
+    let has_flags = !load.flags(Scope::Load).is_empty() || !load.sweep.is_empty();
+    if !(load.is_whole_load && has_flags) {
+        command += &flag("profile", profile_name);
     }
-    let name = &profile.name;
-    check_pipelines(profile, subjects)?;
-    if cfg!(feature = "journeys") {
-        return Ok(());
-    }
-    Err(Usage::new(format!(
-        "profile {name} has users, which this program was built without: `cargo journeys compare pipeline --profile \
-         {name}` builds it with them"
-    )))
-}
-
-/// The external server given by `--at` or the environment, if any. Its settings are not under our control.
-pub(crate) fn external_server(options: &RunOptions, server: Server) -> Option<External> {
-    let of_environment = || External::from_env(server).filter(|_| options.via == Via::Auto);
-    let last = options.place.servers.iter().rev().find(|(given, _)| *given == server);
-    last.map(|(_, at)| at.clone()).or_else(of_environment)
-}
-
-/// Rejects an `--at` that conflicts with `--via` or that no subject uses.
-fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
-    let Some((first, _)) = options.place.servers.first() else { return Ok(()) };
-    let via = options.via;
-    if via != Via::Auto {
-        return Err(Usage::new(format!(
-            "--at gives a {first} that runs already, and --via {via} starts one"
-        )));
-    }
-    let is_idle = |server| !subjects.iter().any(|subject| subject.backend.server_kinds().contains(server));
-    match options.place.servers.iter().find(|(server, _)| is_idle(server)) {
-        Some((server, _)) => {
-            Err(Usage::new(format!("--at gives a {server}, which no system of this run uses")))
-        }
-        None => Ok(()),
-    }
+    command
 }

@@ -1,13 +1,11 @@
-//! The curve: whether a run measures one, the ladder of its rates, and the load of a climb.
+//! The curve: the ladder of its rates, and the load of a climb.
 //!
 //! A *climb* is a trial with several *steps*, each a phase at a higher rate. It ends when the subject is far behind.
 //! A *check* is a climb with one long step, at the highest rate that was kept.
 
 use std::time::Duration;
 
-use super::options::RunOptions;
-use super::probe::{alone, typical_phase};
-use super::{Names, Task, Usage};
+use super::probe::{typical_phase, with_only_phase};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::subject::SubjectRequest;
 use crate::units::{Rate, Span};
@@ -49,13 +47,13 @@ pub(crate) struct Rung {
 
 /// All rates, rising.
 pub(crate) fn ladder() -> impl DoubleEndedIterator<Item = Rung> {
-    let decade = |power: i32| {
-        DIGITS.map(|digit| Rung {
-            per_s: digit * 10_f64.powi(power),
-            is_coarse: COARSE_DIGITS.contains(&digit),
-        })
-    };
+    // 1.5/s is left out.
     (0..DECADES).flat_map(decade).filter(|rung| rung.per_s.fract() == 0.0)
+}
+
+/// The rates from 10 to this `power` up to the next.
+fn decade(power: i32) -> [Rung; DIGITS.len()] {
+    DIGITS.map(|digit| Rung { per_s: digit * 10_f64.powi(power), is_coarse: COARSE_DIGITS.contains(&digit) })
 }
 
 /// The highest coarse rate up to `per_s`, or else the lowest of the ladder.
@@ -74,65 +72,19 @@ pub(crate) struct CurveTask {
     step: Duration,
 }
 
-/// Takes a profile's `hold_highest_rate` as `--curve` and `--hold`, unless the flags ask another question.
-pub(super) fn follow_profile(options: &mut RunOptions, task: &Task, profile: &Profile) {
-    let load = &options.load;
-    let has_own_question = load.rate.is_some() || !load.slo.is_empty() || !options.sweep.is_empty();
-    if let Some(length) = profile.hold_highest_rate()
-        && matches!(task, Task::Rounds)
-        && !has_own_question
-        && *options.curve.get_or_insert(true)
-    {
-        options.hold.get_or_insert(load.shape.duration.unwrap_or(length));
-    }
-}
-
-/// Whether the run measures a curve. By default it does so only if the user has left all about the load's rate and length
-/// to us, and no server is somebody else's.
-pub(super) fn is_wanted(
-    options: &RunOptions,
-    task: &Task,
-    profile: &Profile,
-    has_foreign: bool,
-) -> Result<bool, Usage> {
-    let conflicts = |names: &Names| {
-        [
-            (!options.sweep.is_empty(), format!("{}; `--sweep rate=…` draws the same chart", names.sweep)),
-            (matches!(task, Task::Capacity(_)), "a capacity search, which draws the same chart".to_owned()),
-            (!profile.users.is_empty(), "a load of users, which has no rate".to_owned()),
-        ]
-    };
-    let conflict = Usage::check(|names| {
-        let (_, other) = conflicts(names).into_iter().find(|(is_given, _)| *is_given)?;
-        Some(format!("--curve cannot be combined with {other}"))
-    });
-    match options.curve {
-        Some(true) => conflict.map(|()| true),
-        Some(false) => Ok(false),
-        None => {
-            let load = &options.load;
-            let has_own_load =
-                load.rate.is_some() || load.shape.duration.is_some() || load.shape.work.is_some();
-            let has_own_length = options.trials.is_some() || options.budget.is_some();
-            let has_own_question = !load.slo.is_empty() || profile.has_faults() || options.caller.is_some();
-            let is_spread = options.placement.is_remote() || profile.shards > 1;
-            let is_chosen = has_own_load || has_own_length || has_own_question || is_spread;
-            Ok(options.is_main_job && conflict.is_ok() && !is_chosen && !has_foreign)
-        }
-    }
-}
-
 impl CurveTask {
     /// `None` for a profile without phases.
-    pub(crate) fn of(profile: &Profile) -> Option<Self> {
-        let own_work =
-            profile.consumer().map(|consumer| consumer.work.mean() + consumer.delay.0 + consumer.backoff.0);
+    pub(crate) fn for_profile(profile: &Profile) -> Option<Self> {
+        let own_work = profile
+            .consumer
+            .as_ref()
+            .map(|consumer| consumer.work.mean() + consumer.delay.0 + consumer.backoff.0);
         let typical = typical_phase(profile)?;
         let phase = Phase {
             name: PHASE.to_owned(),
             model: Model::Open,
             // What a closed phase keeps in flight is no bound for an open one.
-            in_flight: typical.in_flight.filter(|_| typical.model == Model::Open),
+            in_flight: if typical.model == Model::Open { typical.in_flight } else { None },
             measured: true,
             drain_first: false,
             consumers: Consumers::Running,
@@ -143,7 +95,8 @@ impl CurveTask {
             first_per_s: FIRST_PER_S,
             step: own_work.unwrap_or_default().saturating_mul(STEP_TURNS_MIN).clamp(STEP_MIN, STEP_MAX),
         };
-        let lowest = profile.phases.iter().filter_map(|phase| task.rate_of_like(phase)).reduce(f64::min);
+        let lowest =
+            profile.phases.iter().filter_map(|phase| task.rate_if_like_a_step(phase)).reduce(f64::min);
         let of_workers =
             settled(profile).worker_limit_per_s().map_or(f64::MAX, |limit| limit * FIRST_SHARE_OF_WORKERS);
         task.first_per_s = coarse_up_to(lowest.unwrap_or(FIRST_PER_S).min(of_workers).min(FIRST_MAX_PER_S));
@@ -165,7 +118,7 @@ impl CurveTask {
     }
 
     /// The rate of a measured phase that differs from a step only in its name, length and constant rate.
-    fn rate_of_like(&self, phase: &Phase) -> Option<f64> {
+    fn rate_if_like_a_step(&self, phase: &Phase) -> Option<f64> {
         let Some(RateShape::Constant(rate)) = phase.rate else { return None };
         let as_step = Phase {
             name: PHASE.to_owned(),
@@ -174,9 +127,10 @@ impl CurveTask {
             drain_first: false,
             ..phase.clone()
         };
-        (as_step == self.phase && !phase.only_consumes()).then(|| rate.get())
+        if as_step == self.phase && !phase.only_consumes() { Some(rate.get()) } else { None }
     }
 
+    /// The length of a step at this rate.
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
         Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
     }
@@ -188,7 +142,8 @@ impl CurveTask {
 
     /// The load of a climb through these rates, of which there is at least one.
     pub(crate) fn climb(&self, base: &Profile, rates_per_s: &[f64]) -> Profile {
-        let mut profile = alone(&settled(base), self.phase.clone(), Some(rates_per_s[0]), self.step);
+        let mut profile =
+            with_only_phase(&settled(base), self.phase.clone(), Some(rates_per_s[0]), self.step);
         let like = profile.phases.pop().expect("it has the phase itself");
         profile.phases.extend(rates_per_s.iter().map(|per_s| Phase {
             name: format!("{PHASE}-{per_s}"),
@@ -199,7 +154,7 @@ impl CurveTask {
         // The last step may be three times too fast.
         profile.drain_deadline.0 = profile.drain_deadline.0.max(self.step_at(rates_per_s[0]) * 4);
         profile.drain_before_each_phase();
-        profile.set_stop_when_behind(profile.shards == 1);
+        profile.stop_when_behind = profile.shards == 1;
         profile
     }
 }
@@ -238,7 +193,7 @@ mod tests {
     fn every_built_in_load_can_be_climbed() {
         for name in crate::profile::builtin::names() {
             let profile = Profile::load(name, |_| ()).unwrap();
-            let task = CurveTask::of(&profile).unwrap();
+            let task = CurveTask::for_profile(&profile).unwrap();
             let climb = task.climb(&profile, &[task.first_per_s, 7e5]);
             assert!(climb.check().is_ok(), "{name}: {:?}", climb.check());
             assert!(climb.phases.iter().all(|phase| phase.operation == task.phase.operation), "{name}");

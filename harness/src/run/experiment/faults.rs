@@ -2,7 +2,9 @@
 
 use queuebench_testcontainers::{Disk, Release, Server, Via};
 
-use super::{Names, Point, Usage};
+use super::point::Point;
+use super::servers::Sources;
+use super::usage::{Names, Usage};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::subject::{Backend, Deployment, Part, Replicas, SubjectRequest};
 use crate::victim::Victim;
@@ -11,6 +13,7 @@ mod upgrades;
 
 pub(crate) use upgrades::upgrade_cautions;
 
+/// Refuses faults of disks and links that this machine, or this way to start servers, cannot inject.
 pub(crate) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) -> Result<(), Usage> {
     let has_members = subjects
         .iter()
@@ -38,25 +41,28 @@ pub(crate) struct Target {
 }
 
 pub(crate) fn targets(subject: &SubjectRequest) -> Vec<Target> {
-    let target = |part: Part| Target {
-        child: part.child().map(str::to_owned),
-        server: part.server,
-        states_durability: part.request.durability.is_some()
-            || part.request.overrides.contains_key("durability"),
-        deployment: part.deployment,
-    };
-    subject.parts().into_iter().map(target).collect()
+    subject.parts().into_iter().map(Target::from_part).collect()
 }
 
 impl Target {
+    fn from_part(part: Part) -> Self {
+        Self {
+            child: part.child().map(str::to_owned),
+            server: part.server,
+            states_durability: part.request.durability.is_some()
+                || part.request.overrides.contains_key("durability"),
+            deployment: part.deployment,
+        }
+    }
+
     fn is_hit_by(&self, fault: &ScheduledFault) -> bool {
         fault.victims(self.server, self.deployment.replicas.into(), self.child.as_deref()) > 0
     }
 
-    /// `is_given` tells whether a flag or a variable has the address of such a server.
-    pub(super) fn is_started(&self, is_given: &dyn Fn(Server) -> bool) -> bool {
+    /// Whether the run starts these servers itself. An image or a program outweighs the address of a flag or a variable.
+    pub(super) fn is_started(&self, sources: &Sources) -> bool {
         let Deployment { at, image, program, .. } = &self.deployment;
-        at.is_none() && (image.is_some() || program.is_some() || !is_given(self.server))
+        at.is_none() && (image.is_some() || program.is_some() || !sources.is_external(self.server))
     }
 
     /// The releases that these servers go through.
@@ -90,44 +96,57 @@ pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectReques
 }
 
 /// Refuses a run that would pass without a fault that it asks for, and an upgrade that cannot be done.
-pub(super) fn check_targets(points: &[Point], is_given: &dyn Fn(Server) -> bool) -> Result<(), Usage> {
-    let mut asked: Vec<(ScheduledFault, bool)> = Vec::new();
+pub(super) fn check_targets(points: &[Point], sources: &Sources) -> Result<(), Usage> {
+    // A sweep may change a fault or a subject, so one point that gets the fault is enough.
+    let mut asked: Vec<AskedFault> = Vec::new();
     for Point { profile, subjects, .. } in points {
-        let timeline = profile.timeline();
         let mut started: Vec<_> = subjects.iter().flat_map(targets).collect();
-        started.retain(|target| target.is_started(is_given));
+        started.retain(|target| target.is_started(sources));
         check_upgrades(profile, &started)?;
-        // A sweep may change a fault or a subject, so one point that gets it is enough.
-        for (index, fault) in timeline.into_iter().enumerate() {
-            let hits = started.iter().any(|target| target.is_hit_by(&fault))
-                || subjects.iter().any(|subject| hits_own_processes(&fault, subject));
+        for (index, fault) in profile.faults.iter().enumerate() {
+            let hits = started.iter().any(|target| target.is_hit_by(fault))
+                || subjects.iter().any(|subject| hits_own_processes(fault, subject));
             match asked.get_mut(index) {
-                Some((_, has_hit)) => *has_hit |= hits,
-                None => asked.push((fault, hits)),
+                Some(earlier) => earlier.hits |= hits,
+                None => asked.push(AskedFault { fault: fault.clone(), hits }),
             }
         }
     }
     let Some(Point { subjects, .. }) = points.first() else { return Ok(()) };
-    // A profile may have a fault for each of several servers, of which `--backends` chose some.
-    let is_for_others = |fault: &ScheduledFault| match fault.target {
+    let any_hits = asked.iter().any(|asked| asked.hits);
+    for AskedFault { fault, hits } in &asked {
+        // A profile may have a fault for each of several servers, of which `--backends` chose some.
+        let is_excused = any_hits && is_for_other_server(fault, subjects);
+        if !hits && !is_excused {
+            return Err(Usage::naming(|names| {
+                let reasons: Vec<_> =
+                    subjects.iter().map(|subject| why_spared(fault, subject, sources, names)).collect();
+                format!("no system can get the fault `{fault}`: {}", reasons.join("; "))
+            }));
+        }
+    }
+    Ok(())
+}
+
+struct AskedFault {
+    fault: ScheduledFault,
+    /// Whether any subject gets it at any point.
+    hits: bool,
+}
+
+/// Whether the fault names a kind of server that none of the subjects has.
+fn is_for_other_server(fault: &ScheduledFault, subjects: &[SubjectRequest]) -> bool {
+    match fault.target {
         Some(FaultTarget::Server(server)) => {
             subjects.iter().flat_map(targets).all(|target| target.server != server)
         }
         _ => false,
-    };
-    let any_hits = asked.iter().any(|(_, hits)| *hits);
-    match asked.iter().find(|(fault, hits)| !(*hits || any_hits && is_for_others(fault))) {
-        Some((fault, _)) => Err(Usage::naming(|names| {
-            let reasons: Vec<_> =
-                subjects.iter().map(|subject| why_spared(fault, subject, is_given, names)).collect();
-            format!("no system can get the fault `{fault}`: {}", reasons.join("; "))
-        })),
-        None => Ok(()),
     }
 }
 
+/// Refuses an upgrade that would change several kinds of server, or that leads to a release that cannot run the load.
 fn check_upgrades(profile: &Profile, started: &[Target]) -> Result<(), Usage> {
-    for fault in &profile.timeline() {
+    for fault in &profile.faults {
         let Some(release) = fault.release() else { continue };
         let mut hit = started.iter().filter(|target| target.is_hit_by(fault)).map(|target| target.server);
         if let Some(one) = hit.next()
@@ -144,12 +163,8 @@ fn check_upgrades(profile: &Profile, started: &[Target]) -> Result<(), Usage> {
     Ok(())
 }
 
-fn why_spared(
-    fault: &ScheduledFault,
-    subject: &SubjectRequest,
-    is_given: &dyn Fn(Server) -> bool,
-    names: &Names,
-) -> String {
+/// Says why the subject does not get the fault.
+fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, sources: &Sources, names: &Names) -> String {
     let name = &subject.name;
     let targets = targets(subject);
     let children: Vec<_> = targets.iter().filter_map(|target| target.child.as_deref()).collect();
@@ -162,7 +177,7 @@ fn why_spared(
         format!("{name} has no children")
     } else if is_unknown_child {
         format!("the children of {name} are {}", children.join(" and "))
-    } else if targets.iter().any(|target| target.is_hit_by(fault) && !target.is_started(is_given)) {
+    } else if targets.iter().any(|target| target.is_hit_by(fault) && !target.is_started(sources)) {
         format!(
             "the server of {name} runs already, and the run breaks only those that it starts; leave out --at, or cause the fault yourself while a load without faults runs"
         )

@@ -11,8 +11,10 @@ use queuebench_reports::folder::RunFolder;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
 use queuebench_testcontainers::ServerSetup;
 
+use super::command_line::sweep_flags;
 use super::gate_options::needs_baseline;
-use super::{Point, secrets, sweep};
+use super::point::Point;
+use super::secrets;
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectRequest};
 
@@ -82,7 +84,7 @@ impl<'a> Writer<'a> {
             self.repeat.point.clone()
         } else {
             let values: Vec<_> = axes.iter().map(|axis| self.swept_values(axis)).collect();
-            format!("{}{}", self.repeat.sweep, sweep::words(axes, &values))
+            format!("{}{}", self.repeat.sweep, sweep_flags(axes, &values))
         };
         self.write(&Place { folder: self.run, down: String::new(), up: "" }, profile, subjects, &command)?;
         Ok(self.inputs.remarks())
@@ -90,17 +92,21 @@ impl<'a> Writer<'a> {
 
     /// The list of an axis's values, with the name of its copy for each file.
     fn swept_values(&self, axis: &Axis) -> String {
-        let copy_of = |value: &str| {
-            let path = Path::new(value.trim_matches(['"', '\'']));
-            match axis.key.rsplit('.').next()? {
-                "path" => self.inputs.copy_of(path).cloned(),
-                SERVER_FILE => self.server_files.get(&inputs::identity(path)).cloned(),
-                _ => self.table_with_copy(value),
-            }
-        };
-        let values: Vec<_> =
-            axis.values.iter().map(|value| copy_of(value).unwrap_or_else(|| value.clone())).collect();
+        let mut values = Vec::new();
+        for value in &axis.values {
+            values.push(self.value_with_copy(&axis.key, value).unwrap_or_else(|| value.clone()));
+        }
         values.join(",")
+    }
+
+    /// A swept value with the name of its file's copy; `None` if it names no file that has one.
+    fn value_with_copy(&self, key: &str, value: &str) -> Option<String> {
+        let path = Path::new(value.trim_matches(['"', '\'']));
+        match key.rsplit('.').next()? {
+            "path" => self.inputs.copy_of(path).cloned(),
+            SERVER_FILE => self.server_files.get(&inputs::identity(path)).cloned(),
+            _ => self.table_with_copy(value),
+        }
     }
 
     /// A value like `{ kind = "file", path = "order.json" }`, with the name of the file's copy.
@@ -111,6 +117,7 @@ impl<'a> Writer<'a> {
         Some(table.to_string())
     }
 
+    /// Writes one `profile.toml`, which begins with comments on how to run it.
     fn write(
         &mut self,
         place: &Place<'_>,
@@ -121,49 +128,52 @@ impl<'a> Writer<'a> {
         self.inputs.withhold_credentials(profile);
         let mut profile = profile.clone().with_absolute_paths();
         profile.mask_credentials(secrets::HIDDEN);
-        let of_inputs = self.copy_inputs(place, &mut profile)?;
+        let about_inputs = self.copy_inputs(place, &mut profile)?;
         profile.gates.retain(|gate| !needs_baseline(gate));
-        profile.subjects.clear();
-        let (own_faults, faults): (Vec<_>, Vec<_>) =
-            profile.timeline().into_iter().partition(|fault| fault.is_own());
-        profile.set_timeline(faults);
-        let mut outside = Vec::new();
-        for (number, subject) in
-            (1..).zip(subjects).filter(|(_, subject)| !subject.backend.traits().is_test_code)
-        {
-            let table = self.table_of(place, number, subject)?;
-            find_outside_files(&table.clone().into(), &mut outside);
-            profile.subjects.insert(subject.name.clone(), table);
-        }
+        let has_own_faults = profile.faults.iter().any(|fault| fault.is_own());
+        profile.faults.retain(|fault| !fault.is_own());
+        let outside_files = self.replace_subjects(place, &mut profile, subjects)?;
         let text = toml::to_string(&profile)?;
 
-        let mut head = vec![
-            "In this folder, this command repeats the run:".to_owned(),
-            format!("    queuebench {command}"),
-        ];
-        if subjects.iter().any(|subject| subject.backend.traits().is_test_code) {
-            head = vec![
-                "Give this file to `LoadTest::profile` to repeat the load on the test's operations or stores."
-                    .to_owned(),
-            ];
-        }
-        if !own_faults.is_empty() {
-            head.push("It leaves out the faults of `LoadTest::fault_with`.".to_owned());
+        let mut comments = how_to_repeat(subjects, command);
+        if has_own_faults {
+            comments.push("It leaves out the faults of `LoadTest::fault_with`.".to_owned());
         }
         if text.contains(secrets::HIDDEN) {
-            head.push(format!("Put your own secrets in place of {}.", secrets::HIDDEN));
+            comments.push(format!("Put your own secrets in place of {}.", secrets::HIDDEN));
         }
         if self.repeat.has_baseline {
-            head.push("It leaves out the run's --baseline, and the gates that need it.".to_owned());
+            comments.push("It leaves out the run's --baseline, and the gates that need it.".to_owned());
         }
-        head.extend(of_inputs);
-        head.extend(
-            outside.iter().map(|path| format!("It also needs {path}, which this folder does not contain.")),
-        );
+        comments.extend(about_inputs);
+        for path in outside_files {
+            comments.push(format!("It also needs {path}, which this folder does not contain."));
+        }
         let head: String =
-            head.iter().map(|line| format!("# {}\n", line.replace(char::is_control, " "))).collect();
+            comments.iter().map(|line| format!("# {}\n", line.replace(char::is_control, " "))).collect();
         place.folder.write(FILE, (head + &text).as_bytes())?;
         Ok(())
+    }
+
+    /// Gives the profile a table for each subject that is not a test's own code. Returns the files that those tables name, and
+    /// that the folder lacks.
+    fn replace_subjects(
+        &mut self,
+        place: &Place<'_>,
+        profile: &mut Profile,
+        subjects: &[SubjectRequest],
+    ) -> anyhow::Result<Vec<String>> {
+        profile.subjects.clear();
+        let mut outside_files = Vec::new();
+        for (number, subject) in (1..).zip(subjects) {
+            if subject.backend.traits().is_test_code {
+                continue;
+            }
+            let table = self.table_of(place, number, subject)?;
+            find_outside_files(&table.clone().into(), &mut outside_files);
+            profile.subjects.insert(subject.name.clone(), table);
+        }
+        Ok(outside_files)
     }
 
     /// Points the profile at the copies of its payload and trace files. Returns a sentence about each file.
@@ -227,6 +237,19 @@ impl<'a> Writer<'a> {
     }
 }
 
+/// The first comments of a profile.
+fn how_to_repeat(subjects: &[SubjectRequest], command: &str) -> Vec<String> {
+    if subjects.iter().any(|subject| subject.backend.traits().is_test_code) {
+        vec![
+            "Give this file to `LoadTest::profile` to repeat the load on the test's operations or stores."
+                .to_owned(),
+        ]
+    } else {
+        vec!["In this folder, this command repeats the run:".to_owned(), format!("    queuebench {command}")]
+    }
+}
+
+/// The subject's table as a profile has it, with its secrets hidden.
 fn without_secrets(subject: &SubjectRequest) -> anyhow::Result<toml::Table> {
     let mut settings = serde_json::to_value(&subject.overrides)?;
     secrets::hide(&mut settings);
@@ -239,16 +262,26 @@ fn without_secrets(subject: &SubjectRequest) -> anyhow::Result<toml::Table> {
     Ok(table)
 }
 
+/// Adds to `found` the existing files that one of the [`OUTSIDE_KEYS`] names, at any depth of `value`.
 fn find_outside_files(value: &toml::Value, found: &mut Vec<String>) {
-    for item in value.as_array().into_iter().flatten() {
-        find_outside_files(item, found);
-    }
-    for (key, inner) in value.as_table().into_iter().flatten() {
-        match inner.as_str().filter(|_| OUTSIDE_KEYS.contains(&key.as_str())) {
-            Some(path) if Path::new(path).exists() && !found.iter().any(|known| known == path) => {
-                found.push(path.to_owned());
+    match value {
+        toml::Value::Array(items) => {
+            for item in items {
+                find_outside_files(item, found);
             }
-            _ => find_outside_files(inner, found),
         }
+        toml::Value::Table(table) => {
+            for (key, inner) in table {
+                if let toml::Value::String(path) = inner
+                    && OUTSIDE_KEYS.contains(&key.as_str())
+                    && Path::new(path).exists()
+                    && !found.contains(path)
+                {
+                    found.push(path.clone());
+                }
+                find_outside_files(inner, found);
+            }
+        }
+        _ => {}
     }
 }

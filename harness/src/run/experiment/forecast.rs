@@ -2,11 +2,16 @@
 //!
 //! Kafka and NATS keep every message of a trial, and the other brokers only a backlog. Each replica counts, uncompressed.
 
-use queuebench_testcontainers::{External, Server, Storage, Via};
+use std::path::Path;
 
-use super::Experiment;
-use super::probe::{held_phase, hold_profile};
+use indexmap::IndexSet;
+use queuebench_testcontainers::Storage;
+
+use super::point::Point;
+use super::probe::hold_profile;
+use super::resolved::Experiment;
 use super::room::{Space, rough_size};
+use super::servers::Sources;
 use crate::profile::{Model, Phase, Profile};
 use crate::subject::SubjectRequest;
 
@@ -15,61 +20,87 @@ const LIKELY_RATE_PER_S: f64 = 1e6;
 
 /// One sentence for each load of a subject that may end at the reserve.
 pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
-    let mut found = indexmap::IndexSet::new();
+    let mut warnings = IndexSet::new();
     for point in &experiment.points {
-        for subject in point.subjects.iter().filter(|it| is_started_here(experiment, it)) {
-            let can = subject.abilities(&point.profile);
-            let Some((space, room)) = tightest(experiment, can.stores_in_memory) else { continue };
-            let hold = point.holds.iter().find(|(name, _)| *name == subject.name).zip(held_phase(point));
-            let hold = hold.map(|((_, length), phase)| hold_profile(&point.profile, phase, None, *length));
-            let copies: f64 = subject.parts().iter().map(|part| f64::from(part.deployment.replicas)).sum();
-            for (what, load) in [("trial", Some(&point.profile)), ("soak test", hold.as_ref())] {
-                found.extend(load.and_then(|load| excess(load, can.keeps_processed, copies, room)).map(|excess| {
-                    format!(
-                        "the {what} of {} {excess}. It can use {} of {space}, and the load ends when they \
-                         are gone. Shorten it, or lower its rate or payload.",
-                        subject.name,
-                        rough_size(room)
-                    )
-                }));
+        for subject in &point.subjects {
+            if is_started_here(&experiment.sources, subject) {
+                warnings.extend(warnings_of_subject(point, subject, experiment.data_dir.as_deref()));
             }
         }
     }
-    found.into_iter().collect()
+    warnings.into_iter().collect()
 }
 
-fn is_started_here(experiment: &Experiment, subject: &SubjectRequest) -> bool {
-    let is_given = |server: &Server| {
-        experiment.sources.given.iter().any(|(given, _)| given == server)
-            || External::from_env(*server).is_some()
-    };
-    let is_ours = |server: &Server| experiment.sources.via != Via::Auto || !is_given(server);
-    subject.parts().iter().any(|part| part.deployment.at.is_none() && is_ours(&part.server))
+fn is_started_here(sources: &Sources, subject: &SubjectRequest) -> bool {
+    subject.parts().iter().any(|part| part.deployment.at.is_none() && !sources.is_external(part.server))
+}
+
+fn warnings_of_subject(point: &Point, subject: &SubjectRequest, data_dir: Option<&Path>) -> Vec<String> {
+    let abilities = subject.abilities(&point.profile);
+    let Some((space, room)) = tightest(data_dir, abilities.stores_in_memory) else { return Vec::new() };
+    let copies: f64 = subject.parts().iter().map(|part| f64::from(part.deployment.replicas)).sum();
+    let soak_test = soak_test(point, subject);
+    let mut warnings = Vec::new();
+    for (what, load) in [("trial", Some(&point.profile)), ("soak test", soak_test.as_ref())] {
+        if let Some(load) = load
+            && let Some(excess) = excess(load, abilities.keeps_processed, copies, room)
+        {
+            warnings.push(format!(
+                "the {what} of {} {excess}. It can use {} of {space}, and the load ends when they \
+                 are gone. Shorten it, or lower its rate or payload.",
+                subject.name,
+                rough_size(room)
+            ));
+        }
+    }
+    warnings
+}
+
+/// The load of the subject's soak test, if it gets one.
+fn soak_test(point: &Point, subject: &SubjectRequest) -> Option<Profile> {
+    let (_, length) = point.holds.iter().find(|(name, _)| *name == subject.name)?;
+    Some(hold_profile(&point.profile, point.held_phase()?, None, *length))
 }
 
 /// The space that a server's messages fill first, with the bytes above its reserve.
-fn tightest(experiment: &Experiment, stores_in_memory: bool) -> Option<(Space, f64)> {
-    let data_dir = experiment.data_dir.as_deref();
-    let is_in_memory = stores_in_memory || data_dir.and_then(Storage::of).is_some_and(|it| it.is_memory);
-    let spaces = Space::memory().into_iter().filter(|_| is_in_memory).chain([Space::data(data_dir)]);
-    let usable = spaces.filter_map(|space| space.room().map(|room| (space, room.free - room.reserve())));
+fn tightest(data_dir: Option<&Path>, stores_in_memory: bool) -> Option<(Space, f64)> {
+    let is_in_memory =
+        stores_in_memory || data_dir.and_then(Storage::of).is_some_and(|storage| storage.is_memory);
+    let mut spaces = if is_in_memory { Space::memory() } else { Vec::new() };
+    spaces.push(Space::data(data_dir));
+    let usable =
+        spaces.into_iter().filter_map(|space| space.room().map(|room| (space, room.free - room.reserve())));
     usable.min_by_key(|(_, bytes)| *bytes).map(|(space, bytes)| (space, bytes as f64))
 }
 
 /// How `copies` of what a load leaves on its server exceed `room`, if they do.
 fn excess(load: &Profile, keeps_processed: bool, copies: f64, room: f64) -> Option<String> {
-    let is_kept = |phase: &Phase| keeps_processed || !load.consumes_in(phase);
-    load.phases.split(|phase| !is_kept(phase)).find_map(|kept| {
-        let open = copies * kept.iter().filter_map(|phase| load.planned_bytes(phase)).sum::<f64>();
-        if open > room {
-            return Some(format!("does not fit: it keeps at least {}", rough_size(open)));
+    // A phase with consumers empties a server that does not keep what was processed.
+    let mut stretches = load.phases.split(|phase| !keeps_processed && load.consumes_in(phase));
+    stretches.find_map(|phases| excess_of_phases(load, phases, copies, room))
+}
+
+/// The same for phases in a row, all of whose messages stay on the server.
+fn excess_of_phases(load: &Profile, phases: &[Phase], copies: f64, room: f64) -> Option<String> {
+    let planned_bytes = copies * phases.iter().filter_map(|phase| load.planned_bytes(phase)).sum::<f64>();
+    if planned_bytes > room {
+        return Some(format!("does not fit: it keeps at least {}", rough_size(planned_bytes)));
+    }
+    // A closed phase has no planned rate. So this finds the rate at which the closed phases fill the rest.
+    let mut bytes_at_one_per_s = 0.0;
+    for phase in phases.iter().filter(|phase| phase.model == Model::Closed) {
+        if let Some(bytes) = load.message_bytes(phase) {
+            bytes_at_one_per_s += bytes as f64 * phase.duration.0.as_secs_f64();
         }
-        let closed = kept.iter().filter(|phase| phase.model == Model::Closed);
-        let at_one_per_s =
-            |phase: &Phase| Some(load.message_bytes(phase)? as f64 * phase.duration.0.as_secs_f64());
-        let highest = (room - open) / (copies * closed.filter_map(at_one_per_s).reduce(|a, b| a + b)?);
-        (highest < LIKELY_RATE_PER_S).then(|| format!("does not fit if it exceeds {highest:.0} messages/s"))
-    })
+    }
+    if bytes_at_one_per_s == 0.0 {
+        return None;
+    }
+    let highest_per_s = (room - planned_bytes) / (copies * bytes_at_one_per_s);
+    if highest_per_s >= LIKELY_RATE_PER_S {
+        return None;
+    }
+    Some(format!("does not fit if it exceeds {highest_per_s:.0} messages/s"))
 }
 
 #[cfg(test)]

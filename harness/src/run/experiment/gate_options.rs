@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use queuebench_reports::folder::{RECORD_FILE, RunFolder};
 use queuebench_reports::gate::Gate;
-use queuebench_reports::sweep::POINTS_FOLDER;
+use queuebench_reports::record::Run;
+use queuebench_reports::sweep::{POINTS_FOLDER, is_sweep};
 
-use super::{Gates, Usage, quoted};
+use super::gates::Gates;
+use super::usage::Usage;
 use crate::profile::RunnerFiles;
 
 /// Conditions on a run.
@@ -25,31 +27,24 @@ impl GateOptions {
     /// A usage error if an expression is invalid, if a gate needs a baseline and none is given, or if the baseline
     /// cannot be read.
     pub(crate) fn read(&self, of_profile: &[String]) -> anyhow::Result<Gates> {
-        let gates = of_profile
-            .iter()
-            .chain(&self.gates)
-            .map(|text| text.parse::<Gate>())
-            .map(|gate| gate.map(|gate| gate.with_any_baseline(self.any_baseline).with_strict(self.strict)))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|e| Usage::new(e.to_string()))?;
+        let mut gates = Vec::new();
+        for text in of_profile.iter().chain(&self.gates) {
+            let gate = text.parse::<Gate>().map_err(|error| Usage::new(error.to_string()))?;
+            gates.push(gate.with_any_baseline(self.any_baseline).with_strict(self.strict));
+        }
         if self.strict && gates.is_empty() {
             let advice = "--strict applies to the gates of this command, and it has none; add one like \
                           --gate 'p95 <= 1.1x baseline'";
             return Err(Usage::new(advice).into());
         }
-        let open = |path: &PathBuf| {
-            if RunFolder::open(path).is_ok_and(|folder| queuebench_reports::sweep::is_sweep(&folder)) {
-                return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
-            }
-            let record = RunFolder::open(&RunnerFiles::locate(path)).and_then(|folder| folder.record());
-            record.map_err(|e| Usage::naming(|names| format!("{}: {e}", names.baseline)))
-        };
-        let baseline = self.baseline.as_ref().map(open).transpose()?;
+        let baseline = self.baseline.as_deref().map(read_baseline).transpose()?;
         let gates = Gates { gates, baseline };
-        Usage::check(|names| {
-            let gate = gates.lacking_baseline()?;
-            Some(format!("gate \"{gate}\" compares with a baseline; give one with {} RUN", names.baseline))
-        })?;
+        if let Some(gate) = gates.lacking_baseline() {
+            let usage = Usage::naming(|names| {
+                format!("gate \"{gate}\" compares with a baseline; give one with {} RUN", names.baseline)
+            });
+            return Err(usage.into());
+        }
         Ok(gates)
     }
 
@@ -61,36 +56,21 @@ impl GateOptions {
             None => Vec::new(),
         }
     }
+}
 
-    /// What can be judged where the baseline is not at hand.
-    pub(super) fn without_baseline(&self) -> Self {
-        let gates = Vec::from_iter(self.gates.iter().filter(|gate| !needs_baseline(gate)).cloned());
-        Self { strict: self.strict && !gates.is_empty(), gates, ..Self::default() }
+fn read_baseline(path: &Path) -> Result<Run, Usage> {
+    if RunFolder::open(path).is_ok_and(|folder| is_sweep(&folder)) {
+        return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
     }
-
-    /// Formats these options for the command that repeats the run.
-    pub(crate) fn words(&self) -> String {
-        let mut words = String::new();
-        for gate in &self.gates {
-            words.push_str(&format!(" --gate {}", quoted(gate)));
-        }
-        if let Some(baseline) = &self.baseline {
-            words.push_str(&format!(" --baseline {}", quoted(&baseline.display().to_string())));
-        }
-        if self.any_baseline {
-            words.push_str(" --any-baseline");
-        }
-        if self.strict {
-            words.push_str(" --strict");
-        }
-        words
-    }
+    let record = RunFolder::open(&RunnerFiles::locate(path)).and_then(|folder| folder.record());
+    record.map_err(|error| Usage::naming(|names| format!("{}: {error}", names.baseline)))
 }
 
 pub(crate) fn needs_baseline(gate: &str) -> bool {
     gate.parse::<Gate>().is_ok_and(|gate| gate.needs_baseline())
 }
 
+/// The error for a `sweep` that was given to `what`, a flag that takes one run.
 pub(crate) fn needs_a_point(what: &str, sweep: &Path) -> Usage {
     let path = sweep.display();
     Usage::new(format!(

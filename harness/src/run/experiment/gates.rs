@@ -19,6 +19,7 @@ impl Gates {
         self.gates.is_empty()
     }
 
+    /// The first gate that compares with a baseline, if there is no baseline.
     pub(super) fn lacking_baseline(&self) -> Option<&Gate> {
         self.gates.iter().find(|gate| gate.needs_baseline() && self.baseline.is_none())
     }
@@ -29,7 +30,10 @@ impl Gates {
     /// # Errors
     /// Names the first gate that does not fit.
     pub(crate) fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
-        self.gates.iter().try_for_each(|gate| gate.check_names(subjects, phases))
+        for gate in &self.gates {
+            gate.check_names(subjects, phases)?;
+        }
+        Ok(())
     }
 
     /// Checks that the baseline was measured with this load and on this machine. Call it before the load.
@@ -51,22 +55,30 @@ impl Gates {
         self.check_same(&to_come, Some(&baseline))
     }
 
+    /// Refuses a baseline that differs from the run, if a gate needs one that does not.
     fn check_same(&self, run: &Run, baseline: Option<&Run>) -> Result<(), GateError> {
         let compares = self.gates.iter().any(Gate::needs_comparable_baseline);
-        let Some(baseline) = baseline.filter(|_| compares) else { return Ok(()) };
-        match gate::differences_between(run, baseline) {
-            differences if differences.is_empty() => Ok(()),
-            differences => Err(GateError::OtherBaseline { differences: differences.join("; ") }),
+        if compares && let Some(baseline) = baseline {
+            let differences = gate::differences_between(run, baseline);
+            if !differences.is_empty() {
+                return Err(GateError::OtherBaseline { differences: differences.join("; ") });
+            }
         }
+        Ok(())
     }
 
     /// Says which gates are probably not what the user means, or cannot decide. `trials` is `None` if the run adds trials as
     /// needed.
     pub(crate) fn warnings(&self, trials: Option<usize>) -> Vec<String> {
         let baseline = self.baseline.as_ref().map(Run::decode);
-        let of_gate =
-            |gate: &Gate| gate.wrong_way().or_else(|| gate.cannot_decide(baseline.as_ref()?, trials));
-        self.gates.iter().filter_map(of_gate).map(|warning| format!("the gate {warning}")).collect()
+        let mut warnings = Vec::new();
+        for gate in &self.gates {
+            let warning = gate.wrong_way().or_else(|| gate.cannot_decide(baseline.as_ref()?, trials));
+            if let Some(warning) = warning {
+                warnings.push(format!("the gate {warning}"));
+            }
+        }
+        warnings
     }
 
     /// The results against the baseline that more trials may decide. The run's statistics must be filled in.

@@ -5,6 +5,10 @@ use toml::{Table, Value};
 use crate::profile::{Model, Phase, Profile, ProfileSection};
 use crate::subject::{BackendName, Deployment, SubjectRequest};
 
+/// The profile's lists of tables.
+const LISTS: [&str; 3] = ["phase", "fault", "user"];
+const PARTS_MAX: usize = 8;
+
 /// Where a key is set.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Place {
@@ -24,106 +28,114 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// Reads a dotted key. Without its table's name, it is the first that exists of: a key of the profile, of
-    /// `[workload]`, of `[consumer]`, of the phases, of the subjects.
+    fn new(place: Place, path: &[&str]) -> Self {
+        Self { place, path: path.iter().map(|part| (*part).to_owned()).collect() }
+    }
+
+    /// Reads a dotted key like `phase.steady.rate`, `subjects.kafka.linger_ms`, `kafka.linger_ms` or `consumers`.
     pub(super) fn find(text: &str, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
-        let mut parts = parts(text, subjects);
-        // The name of a server's setting may have dots of its own.
-        let table = parts.iter().position(|part| *part == Deployment::SERVER_SETTINGS);
-        let setting = table.filter(|at| at + 1 < parts.len()).map(|at| parts.split_off(at + 1).join("."));
-        parts.extend(setting.as_deref());
-        if parts.len() > 8 || parts.contains(&"") {
+        let parts = split_key(text, subjects);
+        let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+        if parts.len() > PARTS_MAX || parts.contains(&"") {
             return Err("want a key like consumers, phase.steady.rate or kafka.linger_ms".to_owned());
         }
-        let key =
-            |place, path: &[&str]| Self { place, path: path.iter().map(|part| (*part).to_owned()).collect() };
-        let called = |name: &str| subjects.iter().position(|subject| subject.name == name);
-        let subject = |name: &str| {
-            let queue = queuebench_queue::names::canonical(name);
-            // `compare pipeline --backends nats` calls its subject `pipeline-nats`.
-            let names = [name, &queue, &format!("pipeline-{queue}")];
-            // `nats` also means `nats@2.11.1` and `nats@2.11.3`, unless a subject is called just that.
-            let is_release =
-                |at: &usize| subjects[*at].name.split_once('@').is_some_and(|it| names.contains(&it.0));
-            let releases =
-                Some(Vec::from_iter((0..subjects.len()).filter(is_release))).filter(|it| !it.is_empty());
-            names.into_iter().find_map(called).map(|at| vec![at]).or(releases)
-        };
-        let names = || subjects.iter().map(|subject| subject.name.as_str()).collect::<Vec<_>>().join(", ");
-        if let Some(list) = ["phase", "fault", "user"].into_iter().find(|list| *list == parts[0]) {
+        if let Some(list) = LISTS.into_iter().find(|list| *list == parts[0]) {
             let [_, name, _, ..] = parts[..] else {
                 return Err(format!("want {list}.NAME.KEY or {list}.NUMBER.KEY"));
             };
-            return Ok(key(Place::List(list, vec![element(profile, list, name)?]), &parts[2..]));
+            let index = find_element(profile, list, name)?;
+            return Ok(Self::new(Place::List(list, vec![index]), &parts[2..]));
         }
-        match (&parts[..], subject(parts[0])) {
-            (["subjects", "*", _, ..], _) => {
-                return Ok(key(Place::Subjects((0..subjects.len()).collect()), &parts[2..]));
+        match parts[..] {
+            ["subjects", "*", _, ..] => {
+                Ok(Self::new(Place::Subjects((0..subjects.len()).collect()), &parts[2..]))
             }
-            (["subjects", name, _, ..], _) => {
-                let at = subject(name)
-                    .ok_or_else(|| format!("this run has no system {name}; it has {}", names()))?;
-                return Ok(key(Place::Subjects(at), &parts[2..]));
+            ["subjects", name, _, ..] => Self::in_subject(name, &parts[2..], subjects),
+            ["subjects", ..] => Err("want subjects.NAME.KEY".to_owned()),
+            [name, _, ..]
+                if !find_subjects(name, subjects).is_empty() || name.parse::<BackendName>().is_ok() =>
+            {
+                Self::in_subject(name, &parts[1..], subjects)
             }
-            (["subjects", ..], _) => return Err("want subjects.NAME.KEY".to_owned()),
-            ([_, _, ..], Some(at)) => return Ok(key(Place::Subjects(at), &parts[1..])),
-            ([name, _, ..], None) if name.parse::<BackendName>().is_ok() => {
-                return Err(format!("this run has no system {name}; it has {}", names()));
-            }
-            _ => {}
+            _ => Self::in_any_table(&parts, profile, subjects),
         }
-        let tables = [
-            (ProfileSection::Top, &[][..]),
-            (ProfileSection::Workload, &["workload"]),
-            (ProfileSection::Consumer, &["consumer"]),
-        ];
-        for (section, table) in tables {
-            if section.has_key(parts[0]) {
-                return Ok(key(Place::Profile, &[table, &parts].concat()));
+    }
+
+    fn in_subject(name: &str, path: &[&str], subjects: &[SubjectRequest]) -> Result<Self, String> {
+        let indices = find_subjects(name, subjects);
+        if indices.is_empty() {
+            return Err(format!("this run has no system {name}; it has {}", list_names(subjects)));
+        }
+        Ok(Self::new(Place::Subjects(indices), path))
+    }
+
+    /// A key without its table's name is the first that exists of: a key of the profile, of `[workload]`, of `[consumer]`, of
+    /// the phases, of the subjects.
+    fn in_any_table(path: &[&str], profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
+        let name = path[0];
+        if ProfileSection::Top.has_key(name) {
+            return Ok(Self::new(Place::Profile, path));
+        }
+        for (section, table) in
+            [(ProfileSection::Workload, "workload"), (ProfileSection::Consumer, "consumer")]
+        {
+            if section.has_key(name) {
+                return Ok(Self::new(Place::Profile, &[&[table], path].concat()));
             }
         }
-        if ProfileSection::Phase.has_key(parts[0]) {
-            return Ok(key(Place::List("phase", phases_for(parts[0], profile)?), &parts));
+        if ProfileSection::Phase.has_key(name) {
+            return Ok(Self::new(Place::List("phase", phases_for(name, profile)?), path));
         }
-        let takers: Vec<usize> =
-            (0..subjects.len()).filter(|at| subjects[*at].has_setting(parts[0])).collect();
+        let takers = indices_where(subjects, |subject| subject.has_setting(name));
         if takers.is_empty() {
             return Err(format!(
-                "`{}` is no key of the profile and no setting of {}; keys are like consumers, payload, rate, work or SUBJECT.SETTING",
-                parts[0],
-                names()
+                "`{name}` is no key of the profile and no setting of {}; keys are like consumers, payload, rate, work or SUBJECT.SETTING",
+                list_names(subjects)
             ));
         }
-        Ok(key(Place::Subjects(takers), &parts))
+        Ok(Self::new(Place::Subjects(takers), path))
     }
 
     /// Whether one of the two would overwrite the other.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let share = |a: &[usize], b: &[usize]| a.iter().any(|at| b.contains(at));
-        let same_place = match (&self.place, &other.place) {
-            (Place::List(list, a), Place::List(other, b)) => list == other && share(a, b),
-            (Place::Subjects(a), Place::Subjects(b)) => share(a, b),
-            (a, b) => a == b,
+        let shares_place = match (&self.place, &other.place) {
+            (Place::Profile, Place::Profile) => true,
+            (Place::List(list, own), Place::List(other_list, others)) => {
+                list == other_list && own.iter().any(|index| others.contains(index))
+            }
+            (Place::Subjects(own), Place::Subjects(others)) => own.iter().any(|index| others.contains(index)),
+            _ => false,
         };
-        same_place && self.path.iter().zip(&other.path).all(|(a, b)| a == b)
+        shares_place && (self.path.starts_with(&other.path) || other.path.starts_with(&self.path))
     }
 
-    /// Its full name, or all of them.
+    /// Whether it changes what the subject at `index` gets. A key of the profile does so for all.
+    pub(super) fn reaches_subject(&self, index: usize) -> bool {
+        match &self.place {
+            Place::Subjects(indices) => indices.contains(&index),
+            Place::Profile | Place::List(..) => true,
+        }
+    }
+
+    /// Its full name in each table that it is set in, separated by commas.
     pub(super) fn full_names(&self, profile: &Profile, subjects: &[SubjectRequest]) -> String {
-        let tables = match &self.place {
-            Place::Profile => vec![String::new()],
-            Place::List("phase", all) => {
-                all.iter().map(|at| format!("phase.{}.", profile.phases[*at].name)).collect()
+        let path = self.path.join(".");
+        let names: Vec<String> = match &self.place {
+            Place::Profile => return path,
+            Place::List("phase", indices) => {
+                indices.iter().map(|index| format!("phase.{}.{path}", profile.phases[*index].name)).collect()
             }
-            Place::List(list, all) => all.iter().map(|at| format!("{list}.{}.", at + 1)).collect(),
-            Place::Subjects(all) => {
-                all.iter().map(|at| format!("subjects.{}.", subjects[*at].name)).collect()
+            Place::List(list, indices) => {
+                indices.iter().map(|index| format!("{list}.{}.{path}", index + 1)).collect()
+            }
+            Place::Subjects(indices) => {
+                indices.iter().map(|index| format!("subjects.{}.{path}", subjects[*index].name)).collect()
             }
         };
-        tables.into_iter().map(|table| table + &self.path.join(".")).collect::<Vec<_>>().join(", ")
+        names.join(", ")
     }
 
-    /// Sets the key. The caller checks the profile's rules and the subjects' settings, once all keys are set.
+    /// Sets the key: writes the profile as TOML, changes that, and reads it back. So the key takes what it takes in a file.
     pub(super) fn set(
         &self,
         value: &Value,
@@ -134,27 +146,19 @@ impl Key {
         match &self.place {
             Place::Profile => {
                 put(&mut table, &self.path, value)?;
-                // A phase's own payload or keys would hide those of the workload.
-                if let [top, name, ..] = &self.path[..]
-                    && top == "workload"
-                    && ["payload", "keys"].contains(&name.as_str())
-                {
-                    let phases = table.get_mut("phase").and_then(Value::as_array_mut).into_iter().flatten();
-                    for phase in
-                        phases.filter_map(Value::as_table_mut).filter(|phase| phase.contains_key(name))
-                    {
-                        put(phase, &self.path[1..], value)?;
-                    }
+                put_into_own_copies_of_phases(&mut table, &self.path, value)?;
+            }
+            Place::List(list, indices) => {
+                for index in indices {
+                    let element = table.get_mut(*list).and_then(|list| list.get_mut(index)?.as_table_mut());
+                    let element = element.ok_or_else(|| format!("the profile has no {list}"))?;
+                    put(element, &self.path, value)?;
                 }
             }
-            Place::List(list, all) => {
-                for at in all {
-                    let element = table.get_mut(*list).and_then(|list| list.get_mut(at)?.as_table_mut());
-                    put(element.ok_or_else(|| format!("the profile has no {list}"))?, &self.path, value)?;
+            Place::Subjects(indices) => {
+                for index in indices {
+                    put(&mut subjects[*index].overrides, &self.path, value)?;
                 }
-            }
-            Place::Subjects(all) => {
-                all.iter().try_for_each(|at| put(&mut subjects[*at].overrides, &self.path, value))?
             }
         }
         let mut changed: Profile =
@@ -165,46 +169,114 @@ impl Key {
     }
 }
 
-/// Splits a key at its dots, but not within the name of a subject such as `nats@2.11.3`.
-fn parts<'t>(text: &'t str, subjects: &'t [SubjectRequest]) -> Vec<&'t str> {
-    let below = text.strip_prefix("subjects.").unwrap_or(text);
-    let names = subjects.iter().map(|it| it.name.as_str()).filter(|name| name.contains('@'));
-    let named = names.filter_map(|name| Some((name, below.strip_prefix(name)?.strip_prefix('.')?)));
-    let (mut parts, rest) = match named.max_by_key(|(name, _)| name.len()) {
-        Some((name, rest)) => (vec!["subjects", name], rest),
-        None => (Vec::new(), text),
-    };
-    parts.extend(split(rest, '.').into_iter().map(|part| part.trim_matches(['"', '\''])));
+/// Whether the dotted key is like `fault.1.at`.
+pub(super) fn is_key_of_fault(text: &str) -> bool {
+    split_key(text, &[])[0] == "fault"
+}
+
+/// Splits a key at its dots into at least one part. The name of a subject like `nats@2.11.3` stays whole, and so does that of a
+/// server's setting.
+fn split_key(text: &str, subjects: &[SubjectRequest]) -> Vec<String> {
+    let mut parts = Vec::new();
+    let mut rest = text;
+    if let Some((name, below)) = strip_name_with_release(text, subjects) {
+        parts = vec!["subjects".to_owned(), name.to_owned()];
+        rest = below;
+    }
+    for part in split(rest, '.') {
+        parts.push(part.trim_matches(['"', '\'']).to_owned());
+    }
+    if let Some(table) = parts.iter().position(|part| part == Deployment::SERVER_SETTINGS)
+        && table + 1 < parts.len()
+    {
+        let setting = parts.split_off(table + 1).join(".");
+        parts.push(setting);
+    }
     parts
 }
 
+/// The longest name like `nats@2.11.3` of a subject that the key begins with, and the rest of the key.
+fn strip_name_with_release<'t>(text: &'t str, subjects: &'t [SubjectRequest]) -> Option<(&'t str, &'t str)> {
+    let text = text.strip_prefix("subjects.").unwrap_or(text);
+    let names = subjects.iter().map(|subject| subject.name.as_str()).filter(|name| name.contains('@'));
+    let matches = names.filter_map(|name| Some((name, text.strip_prefix(name)?.strip_prefix('.')?)));
+    matches.max_by_key(|(name, _)| name.len())
+}
+
+/// The indices of the subjects that `name` means in a key.
+fn find_subjects(name: &str, subjects: &[SubjectRequest]) -> Vec<usize> {
+    let queue = queuebench_queue::names::canonical(name);
+    // `compare pipeline --backends nats` calls its subject `pipeline-nats`.
+    let spellings = [name, &queue, &format!("pipeline-{queue}")];
+    for spelling in spellings {
+        if let Some(index) = subjects.iter().position(|subject| subject.name == spelling) {
+            return vec![index];
+        }
+    }
+    // `nats` also means `nats@2.11.1` and `nats@2.11.3`, unless a subject is called just that.
+    indices_where(subjects, |subject| {
+        subject.name.split_once('@').is_some_and(|(backend, _)| spellings.contains(&backend))
+    })
+}
+
+fn list_names(subjects: &[SubjectRequest]) -> String {
+    let names: Vec<&str> = subjects.iter().map(|subject| subject.name.as_str()).collect();
+    names.join(", ")
+}
+
+fn indices_where<T>(items: &[T], is_meant: impl Fn(&T) -> bool) -> Vec<usize> {
+    (0..items.len()).filter(|index| is_meant(&items[*index])).collect()
+}
+
+/// Writes `value` at `path` below `table`, and makes the tables on the way.
 fn put(table: &mut Table, path: &[String], value: &Value) -> Result<(), String> {
     let Some((name, below)) = path.split_first() else { return Ok(()) };
-    match (table.entry(name).or_insert(Table::new().into()), below) {
+    let entry = table.entry(name).or_insert(Table::new().into());
+    if !below.is_empty() {
+        let inner =
+            entry.as_table_mut().ok_or_else(|| format!("`{name}` is a single value and has no keys"))?;
+        return put(inner, below, value);
+    }
+    match entry {
         // A size alone keeps the kind of payload.
-        (Value::Table(payload), [])
-            if name == "payload" && payload.contains_key("kind") && !value.is_table() =>
-        {
+        Value::Table(payload) if name == "payload" && payload.contains_key("kind") && !value.is_table() => {
             payload.insert("size".to_owned(), value.clone());
         }
-        (known, []) => *known = value.clone(),
-        (Value::Table(inner), _) => put(inner, below, value)?,
-        _ => return Err(format!("`{name}` is a single value and has no keys")),
+        _ => *entry = value.clone(),
+    }
+    Ok(())
+}
+
+/// A phase's own `payload` or `keys` would hide those of the workload, so it gets the new value too.
+fn put_into_own_copies_of_phases(profile: &mut Table, path: &[String], value: &Value) -> Result<(), String> {
+    let [table, name, ..] = path else { return Ok(()) };
+    if table != "workload" || !["payload", "keys"].contains(&name.as_str()) {
+        return Ok(());
+    }
+    let Some(Value::Array(phases)) = profile.get_mut("phase") else { return Ok(()) };
+    for phase in phases.iter_mut().filter_map(Value::as_table_mut) {
+        if phase.contains_key(name) {
+            put(phase, &path[1..], value)?;
+        }
     }
     Ok(())
 }
 
 /// The index of a list's element, by its name or by its number from 1.
-fn element(profile: &Profile, list: &str, name: &str) -> Result<usize, String> {
+fn find_element(profile: &Profile, list: &str, name: &str) -> Result<usize, String> {
     let profile = serde_json::to_value(profile).map_err(|error| error.to_string())?;
-    let all = profile[list].as_array().ok_or_else(|| format!("the profile has no {list}"))?;
-    let names: Vec<_> = (1_usize..)
-        .zip(all)
-        .map(|(number, it)| it["name"].as_str().map_or(number.to_string(), str::to_owned))
-        .collect();
-    let numbered = || name.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < all.len());
-    let found = names.iter().position(|known| known == name).or_else(numbered);
-    found.ok_or_else(|| format!("the profile has no {list} {name}; it has {}", names.join(", ")))
+    let elements = profile[list].as_array().ok_or_else(|| format!("the profile has no {list}"))?;
+    let mut names = Vec::new();
+    for (number, element) in (1_usize..).zip(elements) {
+        names.push(element["name"].as_str().map_or(number.to_string(), str::to_owned));
+    }
+    if let Some(index) = names.iter().position(|known| known == name) {
+        return Ok(index);
+    }
+    match name.parse::<usize>() {
+        Ok(number) if (1..=elements.len()).contains(&number) => Ok(number - 1),
+        _ => Err(format!("the profile has no {list} {name}; it has {}", names.join(", "))),
+    }
 }
 
 /// The phases that a key without a phase's name is for.
@@ -217,21 +289,28 @@ fn phases_for(key: &str, profile: &Profile) -> Result<Vec<usize>, String> {
     if !profile.phases.iter().any(|phase| phase.measured && is_meant(phase)) {
         return Err(format!("{key} is for {kind} phases, and profile {} measures none", profile.name));
     }
-    Ok((0..profile.phases.len()).filter(|at| is_meant(&profile.phases[*at])).collect())
+    Ok(indices_where(&profile.phases, is_meant))
 }
 
 /// Splits at each `separator` that is outside quotes and brackets.
 pub(super) fn split(text: &str, separator: char) -> Vec<&str> {
-    let (mut depth, mut quote) = (0_usize, None);
-    let separates = |c: char| {
-        match (quote, c) {
-            (Some(open), _) if c == open => quote = None,
-            (None, '"' | '\'') => quote = Some(c),
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_usize;
+    let mut open_quote = None;
+    for (at, character) in text.char_indices() {
+        match (open_quote, character) {
+            (Some(quote), _) if character == quote => open_quote = None,
+            (None, '"' | '\'') => open_quote = Some(character),
             (None, '{' | '[') => depth += 1,
             (None, '}' | ']') => depth = depth.saturating_sub(1),
+            (None, _) if character == separator && depth == 0 => {
+                parts.push(text[start..at].trim());
+                start = at + separator.len_utf8();
+            }
             _ => {}
         }
-        c == separator && depth == 0 && quote.is_none()
-    };
-    text.split(separates).map(str::trim).collect()
+    }
+    parts.push(text[start..].trim());
+    parts
 }

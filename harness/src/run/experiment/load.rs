@@ -1,14 +1,17 @@
-//! The options that describe a load and its objective without a profile.
+//! What the user changes in the profile, and the defaults that follow from it.
 
+use std::str::FromStr;
 use std::time::Duration;
 
-use queuebench_reports::gate::Slo;
-use toml::Value;
-
+use super::assignment::{self, Assignment, Origin};
 use super::key::Key;
-use super::{Usage, quoted};
+use super::key_flags::{KeyFlag, Scope, SystemKind};
+use super::scenario::Scenario;
+use super::secrets;
+use super::usage::{Remarks, Usage};
 use crate::profile::Profile;
-use crate::units::{Rate, Size, Span};
+use crate::subject::SubjectRequest;
+use crate::units::{Rate, Span};
 
 /// A p99 needs about so many messages in a trial.
 const MESSAGES_MIN: f64 = 1_000.0;
@@ -16,163 +19,204 @@ const MESSAGES_MIN: f64 = 1_000.0;
 const TURNS_MIN: f64 = 20.0;
 /// So much prefetched work hides the round trip to a server.
 const PREFETCHED_WORK: Duration = Duration::from_millis(10);
+const PREFETCH_FOR_A_WORKER_MAX: u16 = 1_000;
+/// The partitions of the built-in profiles.
+const USUAL_PARTITIONS: u16 = 4;
+/// The length of a measured phase in the built-in profiles for a rate, and the most that follows from the other flags.
+const USUAL_DURATION_S: f64 = 5.0;
+const DERIVED_DURATION_MAX_S: f64 = 60.0;
+/// The trials of each point of a sweep, where the profile says `auto`. A fixed number lets the sweep state its time.
+const SWEEP_TRIALS: u32 = 5;
 
-/// Each option of the load sets the profile's key of the same name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoadOptions {
-    pub(crate) rate: Option<Rate>,
-    pub(crate) shape: ShapeOptions,
-    pub(crate) slo: Vec<Slo>,
-    pub(crate) headroom: Option<f64>,
-    /// Whether the request names no profile, so that some options follow from the others.
+    /// Those of flags and methods, with at most one for each key.
+    assignments: Vec<Assignment>,
+    /// Those of `--set`.
+    pub(crate) set: Vec<Assignment>,
+    /// The `KEY=VALUES` of each `--sweep`.
+    pub(crate) sweep: Vec<String>,
+    /// In the order in which they happen.
+    pub(crate) faults: Vec<Scenario>,
+    pub(crate) upgrade_to: Option<String>,
+    /// Whether the request names no profile, so that some flags follow from the others.
     pub(super) is_whole_load: bool,
 }
 
-/// The options of a load but for its rate.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ShapeOptions {
-    pub(crate) payload: Option<Size>,
-    pub(crate) work: Option<Span>,
-    pub(crate) topics: Option<u16>,
-    pub(crate) producers: Option<u16>,
-    pub(crate) consumers: Option<u16>,
-    pub(crate) groups: Option<u16>,
-    pub(crate) concurrency: Option<u16>,
-    pub(crate) prefetch: Option<u16>,
-    pub(crate) partitions: Option<u16>,
-    pub(crate) duration: Option<Span>,
-}
-
 impl LoadOptions {
-    /// Chooses the profile for a command that names none. `sweeps` are the values of `--sweep`.
-    pub(crate) fn choose_profile(&mut self, sweeps: &[String]) -> Result<&'static str, Usage> {
-        let keys: Vec<&str> = sweeps.iter().filter_map(|text| Some(text.split_once('=')?.0.trim())).collect();
-        let is_swept = |name: &str| keys.iter().any(|key| key.rsplit('.').next() == Some(name));
-        self.is_whole_load = true;
-        if self.rate.is_some() || keys.contains(&"rate") {
-            Ok("steady")
-        } else if !self.slo.is_empty() {
-            Err(Usage::naming(|names| {
-                format!(
-                    "{} needs your load: give {} or {}; `queuebench capacity` finds the highest rate",
-                    names.slo, names.rate, names.profile
-                )
-            }))
-        } else if self.shape.work.is_some() || is_swept("work") {
-            Ok("jobs")
+    /// Adds what a flag or a method sets. It replaces an earlier value of that key.
+    pub(crate) fn assign(&mut self, assignment: Assignment) {
+        self.unassign(&assignment.key);
+        self.assignments.push(assignment);
+    }
+
+    pub(crate) fn unassign(&mut self, key: &str) {
+        self.assignments.retain(|known| known.key != key);
+    }
+
+    /// What a flag or a method sets this key to.
+    pub(super) fn get(&self, key: &str) -> Option<&Assignment> {
+        self.assignments.iter().find(|known| known.key == key)
+    }
+
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.get(key).is_some()
+    }
+
+    pub(super) fn value<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.get(key)?.text.parse().ok()
+    }
+
+    /// Whether the user has chosen how long or how often the load is sent.
+    pub(super) fn has_own_length(&self) -> bool {
+        self.has("trials") || self.has("duration")
+    }
+
+    /// The assignments to keys that have a flag of this scope, in the order of those flags.
+    pub(super) fn flags(&self, scope: Scope) -> Vec<Assignment> {
+        KeyFlag::in_scope(scope).filter_map(|flag| self.get(flag.key)).cloned().collect()
+    }
+
+    /// The assignments that only a method of `LoadTest` makes.
+    pub(super) fn without_flag(&self) -> Vec<Assignment> {
+        self.assignments.iter().filter(|it| KeyFlag::named(&it.key).is_none()).cloned().collect()
+    }
+
+    /// The first flag that would have no effect on such a system.
+    pub(crate) fn useless_for(&self, kind: SystemKind) -> Option<&Assignment> {
+        let mut useless = KeyFlag::in_scope(Scope::Load).filter(|flag| flag.is_useless_for(kind));
+        useless.find_map(|flag| self.get(flag.key))
+    }
+
+    /// The keys of `--sweep`, as they were written.
+    pub(super) fn swept_keys(&self) -> Vec<&str> {
+        self.sweep.iter().filter_map(|text| text.split_once('=')).map(|(key, _)| key.trim()).collect()
+    }
+
+    /// Checks the form of each `--set`. Turns `--set rate=500/s` into `--rate 500/s`, so that the same profile and defaults
+    /// follow from it.
+    pub(super) fn take_flags_from_set(&mut self) -> Result<(), Usage> {
+        for assignment in std::mem::take(&mut self.set) {
+            let key = &assignment.key;
+            if key.is_empty() || assignment.text.is_empty() {
+                return Err(Usage::new("--set: want a key and its value, like kafka.linger_ms=0"));
+            }
+            if secrets::is_secret(key, assignment.value()) {
+                return Err(assignment.refuse("the report would show a secret; put it in a profile"));
+            }
+            let flag = KeyFlag::in_scope(Scope::Load).find(|flag| flag.key == key);
+            if flag.is_some() && self.has(key) {
+                return Err(
+                    assignment.refuse(&format!("--{key} or another --set sets the same key; give only one"))
+                );
+            }
+            match flag.and_then(|flag| assignment.as_flag(flag)) {
+                Some(as_flag) => self.assign(as_flag),
+                None => self.set.push(assignment),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a built-in profile or a file, and gives it the trials, the budget and the shards of the flags.
+    pub(super) fn profile(&self, name: &str, remarks: Remarks<'_>) -> anyhow::Result<Profile> {
+        let mut profile = read_profile(name, remarks)?;
+        self.apply_flags_of_run(&mut profile)?;
+        Ok(profile)
+    }
+
+    pub(super) fn apply_flags_of_run(&self, profile: &mut Profile) -> anyhow::Result<()> {
+        let flags = self.flags(Scope::Run);
+        assignment::apply_keeping_lines(&flags, profile)?;
+        if !self.sweep.is_empty() && profile.trials == Profile::AUTO_TRIALS {
+            profile.trials = SWEEP_TRIALS;
+        }
+        if !flags.is_empty() {
+            profile.check()?;
+        }
+        Ok(())
+    }
+
+    /// The flags of one point's load: the given ones, those that its keys of `--set` and `--sweep` count as, and those that
+    /// follow from the others.
+    pub(super) fn flags_of_point(
+        &self,
+        keys: &[Assignment],
+        profile: &Profile,
+        subjects: &[SubjectRequest],
+    ) -> Vec<Assignment> {
+        let mut load = self.clone();
+        for assignment in keys {
+            if let Some(as_flag) = counts_as_flag(assignment, profile, subjects) {
+                load.assign(as_flag);
+            }
+        }
+        if self.is_whole_load {
+            load.assign_default("partitions", load.default_partitions(profile));
+            load.assign_default("prefetch", load.default_prefetch());
+            load.assign_default("duration", load.default_duration().map(|span| span.to_string()));
+        }
+        load.flags(Scope::Load)
+    }
+
+    fn assign_default(&mut self, key: &str, default: Option<impl Into<toml::Value>>) {
+        if !self.has(key)
+            && let Some(value) = default
+        {
+            self.assign(Assignment::new(key, value.into(), Origin::Flag));
+        }
+    }
+
+    /// Nobody would give a partitioned queue fewer partitions than consumers on purpose.
+    fn default_partitions(&self, profile: &Profile) -> Option<u32> {
+        let given: Option<u16> = self.value("consumers");
+        let consumers = if self.has("work") && profile.shards > 1 {
+            given.unwrap_or(profile.workload.consumers).saturating_mul(profile.shards)
         } else {
-            Ok("standard")
-        }
-    }
-
-    /// Takes a swept value as the flag of the same key, so that a point gets the load that the flag gives.
-    pub(super) fn take(&mut self, key: &Key, value: &Value, profile: &Profile) {
-        let Some(flag) = key.path.last().filter(|flag| Key::find(flag, profile, &[]).as_ref() == Ok(key))
-        else {
-            return;
+            given?
         };
-        // Nothing follows from these. As flags they would rename the points of stored sweeps.
-        if !["topics", "producers", "groups"].contains(&flag.as_str()) {
-            self.set_flag(flag, &plain(value));
-        }
+        (consumers > USUAL_PARTITIONS).then_some(consumers.into())
     }
 
-    /// Gives the flag of this name a value, or none if `text` is not one that it takes.
-    pub(super) fn set_flag(&mut self, flag: &str, text: &str) {
-        let (shape, count) = (&mut self.shape, text.parse().ok());
-        match flag {
-            "rate" => self.rate = text.parse().ok(),
-            "payload" => shape.payload = text.parse().ok(),
-            "work" => shape.work = text.parse().ok(),
-            "topics" => shape.topics = count,
-            "producers" => shape.producers = count,
-            "consumers" => shape.consumers = count,
-            "groups" => shape.groups = count,
-            "concurrency" => shape.concurrency = count,
-            "prefetch" => shape.prefetch = count,
-            "partitions" => shape.partitions = count,
-            "duration" => shape.duration = text.parse().ok(),
-            _ => {}
-        }
+    /// With more, messages wait behind a busy consumer while others are idle, and the queue gets the blame.
+    fn default_prefetch(&self) -> Option<u32> {
+        let Span(work) = self.value("work")?;
+        let messages = PREFETCHED_WORK.as_nanos().div_ceil(work.as_nanos().max(1));
+        let for_a_worker = u16::try_from(messages).unwrap_or(u16::MAX).min(PREFETCH_FOR_A_WORKER_MAX);
+        Some(for_a_worker.saturating_mul(self.value("concurrency").unwrap_or(1)).into())
     }
 
-    /// Fills in the flags that follow from the others.
-    fn complete(&mut self, profile: &Profile) {
-        let ShapeOptions { work, consumers, concurrency, prefetch, partitions, duration, .. } =
-            &mut self.shape;
-        // Nobody would give a partitioned queue fewer partitions than consumers on purpose.
-        let of_all_shards = consumers.unwrap_or(profile.workload.consumers).saturating_mul(profile.shards);
-        let consumers = if work.is_some() && profile.shards > 1 { Some(of_all_shards) } else { *consumers };
-        *partitions = partitions.or(consumers.filter(|consumers| *consumers > 4));
-        // With more, messages wait behind a busy consumer while others are idle, and the queue gets the blame.
-        let each = |work: Span| {
-            u16::try_from(PREFETCHED_WORK.as_nanos().div_ceil(work.0.as_nanos().max(1)).min(1_000)).ok()
-        };
-        *prefetch =
-            prefetch.or(work.and_then(each).map(|each| each.saturating_mul(concurrency.unwrap_or(1))));
-        if let (Some(rate), None) = (self.rate, *duration) {
-            let seconds =
-                (MESSAGES_MIN / rate.get()).max(TURNS_MIN * work.map_or(0.0, |work| work.0.as_secs_f64()));
-            *duration = (seconds > 5.0).then(|| Span(Duration::from_secs_f64(seconds.min(60.0).ceil())));
+    /// A low rate or slow work needs a longer phase than the profile's.
+    fn default_duration(&self) -> Option<Span> {
+        let rate: Rate = self.value("rate")?;
+        let work_s = self.value("work").map_or(0.0, |Span(work)| work.as_secs_f64());
+        let needed_s = (MESSAGES_MIN / rate.get()).max(TURNS_MIN * work_s);
+        if needed_s <= USUAL_DURATION_S {
+            return None;
         }
-    }
-
-    /// The flags of the load that were given, with their values.
-    pub(crate) fn given(&self) -> impl Iterator<Item = (&'static str, Value)> {
-        let (text, count) = (|it: &dyn ToString| it.to_string().into(), |it: u16| Value::Integer(it.into()));
-        let flags = [
-            ("rate", self.rate.map(|it| text(&it))),
-            ("payload", self.shape.payload.map(|it| text(&it))),
-            ("work", self.shape.work.map(|it| text(&it))),
-            ("topics", self.shape.topics.map(count)),
-            ("producers", self.shape.producers.map(count)),
-            ("consumers", self.shape.consumers.map(count)),
-            ("groups", self.shape.groups.map(count)),
-            ("concurrency", self.shape.concurrency.map(count)),
-            ("prefetch", self.shape.prefetch.map(count)),
-            ("partitions", self.shape.partitions.map(count)),
-            ("duration", self.shape.duration.map(|it| text(&it))),
-        ];
-        flags.into_iter().filter_map(|(flag, value)| Some((flag, value?)))
-    }
-
-    /// Sets the flags' keys, and returns the flags as words. The caller checks the profile.
-    pub(crate) fn apply(mut self, profile: &mut Profile) -> Result<String, Usage> {
-        if self.is_whole_load {
-            self.complete(profile);
-        }
-        let (mut flags, mut name) = (Vec::new(), profile.name.clone());
-        for (flag, value) in self.given() {
-            let set = Key::find(flag, profile, &[]).and_then(|key| key.set(&value, profile, &mut []));
-            set.map_err(|reason| Usage::new(format!("--{flag}: {reason}")))?;
-            flags.push(format!("--{flag} {}", plain(&value)));
-        }
-        if self.is_whole_load {
-            // Each producer needs a message in flight.
-            let producers = u32::from(profile.workload.all_producers()) * u32::from(profile.shards);
-            profile
-                .phases
-                .iter_mut()
-                .flat_map(|phase| &mut phase.in_flight)
-                .for_each(|most| *most = producers.max(*most));
-        }
-        if flags.is_empty() {
-            return Ok(String::new());
-        }
-        let flags = flags.join(" ");
-        profile.description = Some(format!("{name} with {flags}"));
-        // `runs --profile` finds the runs of one load by this name.
-        name.truncate(33);
-        profile.name = format!("{name}-{:06x}", xxhash_rust::xxh3::xxh3_64(flags.as_bytes()) >> 40);
-        Ok(flags)
-    }
-
-    /// The flags of the load in the command that repeats a run.
-    pub(crate) fn words(&self) -> String {
-        self.given().map(|(flag, value)| format!(" --{flag} {}", quoted(&plain(&value)))).collect()
+        Some(Span(Duration::from_secs_f64(needed_s.min(DERIVED_DURATION_MAX_S).ceil())))
     }
 }
 
-fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+/// The flag that sets just the key of this assignment, with its value.
+fn counts_as_flag(
+    assignment: &Assignment,
+    profile: &Profile,
+    subjects: &[SubjectRequest],
+) -> Option<Assignment> {
+    let key = Key::find(&assignment.key, profile, subjects).ok()?;
+    let flag = KeyFlag::named(key.path.last()?)?;
+    let is_same_key = Key::find(flag.key, profile, &[]) == Ok(key);
+    if flag.follows_key && is_same_key { assignment.as_flag(flag) } else { None }
+}
+
+/// Reads a built-in profile or a file.
+pub(super) fn read_profile(name: &str, remarks: Remarks<'_>) -> anyhow::Result<Profile> {
+    let profile = Profile::load(name, |text| remarks.warn(text))?;
+    if let Some(fault) = profile.faults.iter().find(|fault| fault.is_own()) {
+        let text =
+            format!("{name}: take out the fault `{fault}`; only `LoadTest::fault_with` can add its kind");
+        return Err(Usage::new(text).into());
+    }
+    Ok(profile)
 }

@@ -3,14 +3,19 @@
 
 use std::time::Duration;
 
-use super::options::{RunOptions, load_profile};
-use super::resolve::Draft;
-use super::{Remarks, Usage, quoted, systems};
+use queuebench_queue::Durability;
+
+use super::command_line::flag;
+use super::compare::{list, or_usual};
+use super::draft::Draft;
+use super::load::LoadOptions;
+use super::usage::Usage;
+use crate::profile::Profile;
 use crate::subject::{Backend, BackendName, SubjectRequest};
 use crate::units::Span;
 
 /// The profile of `--soak`.
-const SOAK: &str = "pipeline-soak";
+pub(super) const SOAK_PROFILE: &str = "pipeline-soak";
 
 /// The pipeline's processor counts and soak duration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,83 +25,88 @@ pub(crate) struct PipelineOptions {
     pub(crate) soak: Option<u64>,
 }
 
-/// Compares the pipeline over several queues.
-pub(super) fn compare(
-    backends: &[BackendName],
-    profile: Option<&str>,
-    shape: &PipelineOptions,
-    options: &mut RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    if shape.soak.is_some() && (profile.is_some() || options.load.shape.duration.is_some()) {
-        return Err(Usage::naming(|names| {
-            format!("--soak cannot be combined with {} or {}", names.profile, names.duration)
-        })
-        .into());
-    }
-    let backends = &super::compare::or_usual(backends, &Backend::COMPARED);
-    let name = systems::choose_profile("pipeline", shape.soak.map(|_| SOAK).or(profile), &mut options.load)?;
-    let flags = match shape.soak {
-        Some(minutes) => format!(" --soak {minutes}"),
-        // With a named profile, the duration would not follow from the rate.
-        None if options.load.is_whole_load => String::new(),
-        None => format!(" --profile {}", quoted(&name)),
-    };
-    let mut profile = load_profile(&name, options, remarks)?;
-    if let (Some(minutes), Some(phase)) = (shape.soak, profile.phases.last_mut()) {
-        phase.duration = Span(Duration::from_secs(minutes * 60));
-        profile.check()?;
-    }
-    let durability = options.place.durability;
-    let mut subjects: Vec<SubjectRequest> = Vec::new();
-    let mut names = Vec::new();
-    for &BackendName { name: ref word, backend } in backends {
-        // The word may have more than the queue's name, such as a version.
-        let name = word.replacen(backend.name(), over(backend)?.name(), 1);
-        if names.contains(&name) {
-            return Err(Usage::naming(|names| format!("{} names {word} twice", names.backends)).into());
+impl PipelineOptions {
+    /// Compares the pipeline over several queues, under the profile `name`.
+    pub(super) fn draft(
+        &self,
+        backends: &[BackendName],
+        name: &str,
+        mut profile: Profile,
+        load: &LoadOptions,
+        durability: Option<Durability>,
+    ) -> anyhow::Result<Draft> {
+        if let Some(minutes) = self.soak
+            && let Some(phase) = profile.phases.last_mut()
+        {
+            phase.duration = Span(Duration::from_secs(minutes * 60));
+            profile.check()?;
         }
-        let subject = SubjectRequest::new(&name, &profile, durability).map_err(Usage::new)?;
-        names.push(name);
-        if shape.processors.is_empty() {
-            subjects.push(subject);
-            continue;
+        let backends = or_usual(backends, &Backend::COMPARED);
+        let subjects = self.with_processors(pipelines_over(&backends, &profile, durability)?)?;
+
+        let mut command = format!("compare pipeline --backends {}", list(&backends));
+        match self.soak {
+            Some(minutes) => command += &flag("soak", &minutes.to_string()),
+            // With a named profile, the duration would not follow from the rate.
+            None if load.is_whole_load => {}
+            None => command += &flag("profile", name),
         }
-        for &count in &shape.processors {
-            let subject = with_processors(&subject, count);
-            if subjects.iter().any(|known| known.name == subject.name) {
-                return Err(Usage::new(format!("--processors names {count} twice")).into());
+        if !self.processors.is_empty() {
+            let counts: Vec<_> = self.processors.iter().map(u16::to_string).collect();
+            command += &flag("processors", &counts.join(","));
+        }
+        Ok(Draft::rounds("pipeline", subjects, profile, command))
+    }
+
+    /// Makes a variant of each pipeline for each count of `--processors`.
+    fn with_processors(&self, pipelines: Vec<SubjectRequest>) -> Result<Vec<SubjectRequest>, Usage> {
+        if self.processors.is_empty() {
+            return Ok(pipelines);
+        }
+        let mut variants: Vec<SubjectRequest> = Vec::new();
+        for pipeline in &pipelines {
+            for &count in &self.processors {
+                let mut variant = pipeline.clone();
+                variant.name = format!("{}-x{count}", pipeline.name);
+                variant.overrides.insert("processors".to_owned(), toml::Value::Integer(count.into()));
+                if variants.iter().any(|earlier| earlier.name == variant.name) {
+                    return Err(Usage::new(format!("--processors names {count} twice")));
+                }
+                variants.push(variant);
             }
-            subjects.push(subject);
         }
-    }
-    let list: Vec<_> = backends.iter().map(|backend| backend.name.as_str()).collect();
-    let mut command = format!("compare pipeline --backends {}{flags}", list.join(","));
-    if !shape.processors.is_empty() {
-        let counts: Vec<_> = shape.processors.iter().map(u16::to_string).collect();
-        command.push_str(&format!(" --processors {}", counts.join(",")));
-    }
-    super::compare::rounds("pipeline", subjects, profile, command, options)
-}
-
-/// The pipeline backend for `backend`, which may name either the queue or the pipeline.
-fn over(backend: Backend) -> Result<Backend, Usage> {
-    match backend.of_pipeline() {
-        Some(_) => Ok(backend),
-        None => backend.under_pipeline().ok_or_else(|| {
-            Usage::naming(|names| {
-                format!(
-                    "{} names {backend}: the pipeline runs over memory, nats, kafka or composite",
-                    names.backends
-                )
-            })
-        }),
+        Ok(variants)
     }
 }
 
-fn with_processors(subject: &SubjectRequest, count: u16) -> SubjectRequest {
-    let mut subject = subject.clone();
-    subject.name = format!("{}-x{count}", subject.name);
-    subject.overrides.insert("processors".to_owned(), toml::Value::Integer(count.into()));
-    subject
+/// A pipeline for each backend, which may name either the queue or the pipeline.
+fn pipelines_over(
+    backends: &[BackendName],
+    profile: &Profile,
+    durability: Option<Durability>,
+) -> Result<Vec<SubjectRequest>, Usage> {
+    let mut pipelines: Vec<SubjectRequest> = Vec::new();
+    for BackendName { name: word, backend } in backends {
+        // The word may have more than the queue's name, such as a version.
+        let name = word.replacen(backend.name(), pipeline_backend(*backend)?.name(), 1);
+        if pipelines.iter().any(|earlier| earlier.name == name) {
+            return Err(Usage::naming(|names| format!("{} names {word} twice", names.backends)));
+        }
+        pipelines.push(SubjectRequest::new(&name, profile, durability).map_err(Usage::new)?);
+    }
+    Ok(pipelines)
+}
+
+fn pipeline_backend(backend: Backend) -> Result<Backend, Usage> {
+    if backend.of_pipeline().is_some() {
+        return Ok(backend);
+    }
+    backend.under_pipeline().ok_or_else(|| {
+        Usage::naming(|names| {
+            format!(
+                "{} names {backend}: the pipeline runs over memory, nats, kafka or composite",
+                names.backends
+            )
+        })
+    })
 }

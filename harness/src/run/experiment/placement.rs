@@ -4,24 +4,20 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use queuebench_testcontainers::{External, Server, Via};
+use queuebench_testcontainers::{External, Server};
 use serde::{Deserialize, Serialize};
 
-use super::options::RunOptions;
 use super::record::uuid_seed;
-use super::{Experiment, Point, Task, Usage, quoted};
-use crate::profile::Profile;
+use super::usage::Usage;
 use crate::program::runtime;
 use crate::run::trial::remote::protocol::command::{KEEPING, NAME_PREFIX};
-use crate::shard::files_of;
-use crate::subject::{Deployment, Part, Replicas, SubjectRequest};
 use crate::units::Span;
 use kubectl::Kubectl;
 use manifest::JobOptions;
 use ssh::Ssh;
 
 pub(crate) mod kubectl;
-mod left_behind;
+pub(super) mod left_behind;
 pub(crate) mod manifest;
 pub(crate) mod ssh;
 
@@ -92,9 +88,8 @@ pub(crate) struct PlacementOptions {
     pub(crate) ssh_config: Option<PathBuf>,
     pub(crate) remote_program: Option<String>,
     pub(crate) clock_tolerance: Option<Span>,
-    /// The words of the request, if it is this process's command line. No flag sets this, nor the two that follow.
+    /// The words of the request, if it is this process's command line. No flag sets this, nor the next field.
     pub(crate) command_line: Option<Vec<OsString>>,
-    pub(super) profile_file: Option<PathBuf>,
     /// Present on the machine that runs a runner's whole command.
     pub(crate) whereabouts: Option<Whereabouts>,
 }
@@ -109,60 +104,63 @@ pub(crate) fn parse_on(text: &str) -> Result<On, String> {
     if text == "kubernetes" {
         return Ok(On::Kubernetes);
     }
-    let hosts = text.strip_prefix("ssh:").ok_or("want `kubernetes` or `ssh:HOST,HOST`")?.split(',');
-    let is_plain = |c: char| c.is_alphanumeric() || "-_.@:[]%".contains(c);
-    match hosts.clone().find(|host| host.is_empty() || host.starts_with('-') || !host.chars().all(is_plain)) {
-        Some(host) => Err(format!("`{host}` is not a host; want HOST, USER@HOST or USER@HOST:PORT")),
-        None => Ok(On::Ssh(hosts.map(str::to_owned).collect())),
+    let list = text.strip_prefix("ssh:").ok_or("want `kubernetes` or `ssh:HOST,HOST`")?;
+    let mut hosts = Vec::new();
+    for host in list.split(',') {
+        let is_plain = host.chars().all(|c| c.is_alphanumeric() || "-_.@:[]%".contains(c));
+        // `ssh` would take a word with a dash in front for an option.
+        if host.is_empty() || host.starts_with('-') || !is_plain {
+            return Err(format!("`{host}` is not a host; want HOST, USER@HOST or USER@HOST:PORT"));
+        }
+        hosts.push(host.to_owned());
     }
+    Ok(On::Ssh(hosts))
 }
 
 impl PlacementOptions {
-    /// The flags that were given, each with its value and the platform that it is for.
-    fn given(&self) -> impl Iterator<Item = (&'static str, String, Option<&'static str>)> {
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let on = self.on.as_ref().map(|on| match on {
-            On::Kubernetes => "kubernetes".to_owned(),
-            On::Ssh(hosts) => format!("ssh:{}", hosts.join(",")),
-        });
+    /// The flags that were given beside `--on`, each with the platform that it is for, unless it is for all.
+    fn given(&self) -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
         let kubernetes = Some("kubernetes");
         let flags = [
-            ("on", on, None),
-            ("image", self.image.clone(), kubernetes),
-            ("context", self.context.clone(), kubernetes),
-            ("namespace", self.namespace.clone(), kubernetes),
-            ("pod-template", path(&self.pod_template), kubernetes),
-            ("start-timeout", self.start_timeout.map(|span| span.to_string()), kubernetes),
-            ("runner-timeout", self.runner_timeout.map(|span| span.to_string()), None),
-            ("ssh-config", path(&self.ssh_config), Some("ssh")),
-            ("remote-program", self.remote_program.clone(), None),
-            ("clock-tolerance", self.clock_tolerance.map(|span| span.to_string()), None),
+            (self.image.is_some(), "image", kubernetes),
+            (self.context.is_some(), "context", kubernetes),
+            (self.namespace.is_some(), "namespace", kubernetes),
+            (self.pod_template.is_some(), "pod-template", kubernetes),
+            (self.start_timeout.is_some(), "start-timeout", kubernetes),
+            (self.runner_timeout.is_some(), "runner-timeout", None),
+            (self.ssh_config.is_some(), "ssh-config", Some("ssh")),
+            (self.remote_program.is_some(), "remote-program", None),
+            (self.clock_tolerance.is_some(), "clock-tolerance", None),
+            (!self.secret.is_empty(), "secret", kubernetes),
         ];
-        let secrets = self.secret.iter().map(move |name| ("secret", name.clone(), kubernetes));
-        flags.into_iter().filter_map(|(flag, value, platform)| Some((flag, value?, platform))).chain(secrets)
+        flags.into_iter().filter(|(is_given, ..)| *is_given).map(|(_, flag, platform)| (flag, platform))
     }
 
     pub(crate) fn is_remote(&self) -> bool {
         self.on.is_some()
     }
 
-    fn runs_whole(&self, shards: u16) -> bool {
-        self.is_remote() && shards == 1 && self.command_line.is_some()
+    /// The command line that the other machine runs, if one machine runs all of it.
+    pub(super) fn whole_command_line(&self, shards: u16) -> Option<&[OsString]> {
+        if self.is_remote() && shards == 1 { self.command_line.as_deref() } else { None }
     }
 
-    fn check(&self) -> Result<(), Usage> {
+    /// Checks the flags against each other.
+    pub(super) fn check(&self) -> Result<(), Usage> {
         let Some(on) = &self.on else {
-            return self
-                .given()
-                .next()
-                .map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} needs --on"))));
+            return match self.given().next() {
+                Some((flag, _)) => Err(Usage::new(format!("--{flag} needs --on"))),
+                None => Ok(()),
+            };
         };
         if self.runner_timeout.is_some_and(|span| !(RUNNER_TIMEOUT_MIN..=KEEPING).contains(&span.0)) {
             return Err(Usage::new("--runner-timeout must be 5s to 24h"));
         }
         let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
-        let misplaced = self.given().find(|(.., platform)| *platform == Some(other));
-        misplaced.map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} is for --on {other}"))))
+        match self.given().find(|(_, platform)| *platform == Some(other)) {
+            Some((flag, _)) => Err(Usage::new(format!("--{flag} is for --on {other}"))),
+            None => Ok(()),
+        }
     }
 
     /// One machine that only examines these servers; `None` for this machine.
@@ -172,12 +170,12 @@ impl PlacementOptions {
         let addresses = Vec::from_iter(servers.iter().map(|(server, at)| (*server, at.address.clone())));
         Ok(Some(Placement {
             warning: left_behind::warning(on, &addresses, &[]),
-            ..self.place(on, 1, LONGEST_EXAMINING)?
+            ..self.new_machines(on, 1, LONGEST_EXAMINING)?
         }))
     }
 
     /// The machine on which an earlier runner has started the run `name`.
-    pub(crate) fn of_run(&self, on: &On, name: &str) -> Result<Placement, Usage> {
+    pub(crate) fn for_started_run(&self, on: &On, name: &str) -> Result<Placement, Usage> {
         self.check()?;
         if !name.strip_prefix(NAME_PREFIX).is_some_and(|rest| rest.chars().all(|c| c.is_ascii_hexdigit())) {
             return Err(Usage::new(format!(
@@ -187,13 +185,13 @@ impl PlacementOptions {
         if matches!(on, On::Ssh(hosts) if hosts.len() > 1) {
             return Err(Usage::new("--on: want one host; a run on several ends with its runner"));
         }
-        Ok(self.placement(on, name.to_owned(), 1))
+        Ok(self.without_manifest(on, name.to_owned(), 1))
     }
 
     /// Machines without anything to do yet. A Job is ended after `deadline`.
-    fn place(&self, on: &On, shards: u16, deadline: Duration) -> anyhow::Result<Placement> {
+    pub(super) fn new_machines(&self, on: &On, shards: u16, deadline: Duration) -> anyhow::Result<Placement> {
         let name = format!("{NAME_PREFIX}{:08x}", uuid_seed() >> 32);
-        let mut placement = self.placement(on, name, shards);
+        let mut placement = self.without_manifest(on, name, shards);
         if let Platform::Kubernetes { kubectl, manifest } = &mut placement.platform {
             let job = JobOptions {
                 name: &placement.name,
@@ -212,8 +210,8 @@ impl PlacementOptions {
         Ok(placement)
     }
 
-    /// A Job has no manifest yet.
-    fn placement(&self, on: &On, name: String, shards: u16) -> Placement {
+    /// The machines of the run `name`. A Job has no manifest yet.
+    fn without_manifest(&self, on: &On, name: String, shards: u16) -> Placement {
         let platform = match on {
             On::Ssh(hosts) => Platform::Ssh(Ssh { hosts: hosts.clone(), config: self.ssh_config.clone() }),
             On::Kubernetes => Platform::Kubernetes {
@@ -239,159 +237,6 @@ impl PlacementOptions {
     pub(super) fn may_have_addresses_in_pods(&self) -> bool {
         self.whereabouts.is_none() && (!self.secret.is_empty() || self.pod_template.is_some())
     }
-
-    /// These options in the command that repeats a run.
-    pub(crate) fn words(&self) -> String {
-        self.given().map(|(flag, value, _)| format!(" --{flag} {}", quoted(&value))).collect()
-    }
-}
-
-/// Checks the flags against each other. Without a number of shards, each host gets one.
-pub(super) fn check_flags(options: &RunOptions, profile: &mut Profile) -> anyhow::Result<()> {
-    options.placement.check()?;
-    if let Some(On::Ssh(hosts)) = &options.placement.on
-        && options.shards.is_none()
-        && profile.shards == 1
-    {
-        profile.shards = hosts.len().try_into().unwrap_or(u16::MAX);
-        profile.check()?;
-    }
-    Ok(())
-}
-
-/// The number of machines.
-fn most_shards(points: &[Point]) -> u16 {
-    points.iter().map(|point| point.profile.shards).max().unwrap_or(1)
-}
-
-/// Refuses what the agents of several shards cannot do, and a host without a shard.
-pub(super) fn check_shards(options: &RunOptions, points: &[Point], task: &Task) -> Result<(), Usage> {
-    let (flags, shards) = (&options.placement, most_shards(points));
-    let one = match &flags.on {
-        None => return Ok(()),
-        Some(On::Ssh(hosts)) if hosts.len() > shards.into() => {
-            let (idle, count) = (&hosts[usize::from(shards)], hosts.len());
-            return Err(Usage::new(format!("--on: {idle} would get no shard; want --shards {count}")));
-        }
-        Some(On::Ssh(_)) => "give --on one host",
-        Some(On::Kubernetes) => "give --shards 1",
-    };
-    if flags.whereabouts.is_some() || flags.runs_whole(shards) {
-        return Ok(());
-    }
-    for Point { profile, subjects, .. } in points {
-        if let Some(fault) = profile.timeline().first().filter(|_| matches!(task, Task::Rounds)) {
-            return Err(Usage::new(format!(
-                "--on injects no faults with several shards, and this run has one: {fault}; {one}"
-            )));
-        }
-        let is_shared =
-            |it: &&SubjectRequest| it.backend.traits().has_queue_clients || it.backend.is_service();
-        if let Some(SubjectRequest { name, .. }) = subjects.iter().find(|it| !is_shared(it)) {
-            return Err(Usage::new(format!("one process loads {name}, so it takes one machine; {one}")));
-        }
-    }
-    Ok(())
-}
-
-/// The files that a whole command reads. `draft` is the profile before the flags changed it.
-pub(super) fn files(options: &RunOptions, draft: &Profile, points: &[Point]) -> Vec<(PathBuf, u64)> {
-    if !options.placement.runs_whole(most_shards(points)) {
-        return Vec::new();
-    }
-    let whole = options.placement.profile_file.clone().into_iter().chain(options.gates.files());
-    let mut files = Vec::from_iter(whole.map(|path| (path, u64::MAX)));
-    for mut profile in points.iter().map(|point| point.profile.clone()) {
-        files.extend(files_of(&mut profile).map(|(path, limit)| (path.clone(), limit)));
-    }
-    // A flag may replace a file that does not exist.
-    let mut draft = draft.clone();
-    files.extend(
-        files_of(&mut draft).filter(|(path, _)| path.is_file()).map(|(path, limit)| (path.clone(), limit)),
-    );
-    files
-}
-
-/// Where an experiment runs; `None` for this machine.
-pub(super) fn read(
-    options: &RunOptions,
-    experiment: &Experiment,
-    addresses: Vec<(Server, String)>,
-    files: Vec<(PathBuf, u64)>,
-) -> anyhow::Result<Option<Placement>> {
-    let flags = &options.placement;
-    let Some(on) = flags.on.as_ref().filter(|_| flags.whereabouts.is_none()) else { return Ok(None) };
-    let shards = most_shards(&experiment.points);
-    let words = flags.command_line.clone().filter(|_| flags.runs_whole(shards));
-    let whole = words.map(|words| WholeCommand { words, files });
-    let warning = left_behind::warning(on, &addresses, &experiment.subjects);
-    let deadline =
-        longest_run(experiment).saturating_add(if whole.is_some() { KEEPING } else { Duration::ZERO });
-    Ok(Some(Placement { addresses, whole, warning, ..flags.place(on, shards, deadline)? }))
-}
-
-/// The address of each server that the subjects need, unless the pods may have it. Empty without `--on`.
-pub(super) fn addresses(
-    options: &RunOptions,
-    subjects: &[SubjectRequest],
-) -> Result<Vec<(Server, String)>, Usage> {
-    if !options.placement.is_remote() {
-        return Ok(Vec::new());
-    }
-    if options.via != Via::Auto {
-        return Err(Usage::new("--on starts no servers, so it takes --at and not --via"));
-    }
-    let mut addresses = Vec::new();
-    for subject @ SubjectRequest { name, backend, .. } in subjects {
-        if backend.traits().replicas == Replicas::Nodes {
-            return Err(Usage::new(format!(
-                "--on starts no servers, and each trial of {name} needs fresh nodes"
-            )));
-        }
-        for Part { server, deployment, .. } in subject.parts() {
-            let Deployment { at: None, image, program, .. } = deployment else { continue };
-            if image.is_some() || program.is_some() {
-                return Err(Usage::new(format!(
-                    "--on starts no servers: give {name} `at`, not `image` or `program`"
-                )));
-            }
-            let of_environment =
-                || std::env::var(server.address_variable()?).ok().filter(|it| !it.is_empty());
-            match options.place.address_of(server).or_else(of_environment) {
-                Some(address) => addresses.push((server, address)),
-                None if options.placement.may_have_addresses_in_pods() => {}
-                None => {
-                    let variable =
-                        server.address_variable().map(|name| format!(" or {name}")).unwrap_or_default();
-                    return Err(Usage::new(format!(
-                        "--on starts no servers: say where {server} runs, with --at {server}=ADDRESS{variable}"
-                    )));
-                }
-            }
-        }
-    }
-    Ok(addresses)
-}
-
-/// More than a run takes whose trials all reach their time limit. Only a run that hangs should meet it.
-fn longest_run(experiment: &Experiment) -> Duration {
-    /// A trial may take twice its plan, a hold with its drain six times, and a disturbed trial is repeated.
-    const OF_FORECAST: u32 = 8;
-    let [_, forecast] = super::preview::forecast(experiment);
-    let of_point = |Point { profile, subjects, headroom, curve, holds, .. }: &Point| {
-        let has_stages = headroom.is_some() || curve.is_some() || !holds.is_empty();
-        let is_open = has_stages || !matches!(experiment.task, Task::Rounds);
-        let rounds = if profile.trials == Profile::AUTO_TRIALS { 3 } else { profile.trials };
-        // One more round covers the calibration and the last pass of the warm-up. A search has some dozens of trials.
-        let trials = rounds + 1 + if is_open { 32 } else { 0 };
-        let each = super::time_limit(profile).saturating_mul(trials).saturating_add(profile.warm_up_limit());
-        each.saturating_mul(subjects.len().try_into().unwrap_or(u32::MAX))
-    };
-    experiment
-        .points
-        .iter()
-        .map(of_point)
-        .fold(forecast.saturating_mul(OF_FORECAST), Duration::saturating_add)
 }
 
 /// What `--dry-run` prints.

@@ -4,24 +4,20 @@ use queuebench_os::{LinuxOnly, NeedsLinux};
 use queuebench_testcontainers::{Server, Via};
 use rustix::process::{Resource, getrlimit};
 
-use super::Usage;
 use super::faults::targets;
+use super::servers::Sources;
+use super::usage::Usage;
 use crate::profile::Profile;
 use crate::subject::{Backend, SubjectRequest};
 
-/// `is_given` tells the servers that run already. With `--via auto`, only the start shows whether a server becomes a child
+/// Refuses the faults and servers that need Linux. With `--via auto`, only the start shows whether a server becomes a child
 /// process, and so refuses it then.
-pub(crate) fn check(
-    profile: &Profile,
-    subjects: &[SubjectRequest],
-    via: Via,
-    is_given: &dyn Fn(Server) -> bool,
-) -> Result<(), Usage> {
+pub(crate) fn check(profile: &Profile, subjects: &[SubjectRequest], sources: &Sources) -> Result<(), Usage> {
     if profile.cuts() {
         LinuxOnly::LinkFaults.require().map_err(|refusal| Usage::new(refusal.to_string()))?;
     }
     for subject in subjects {
-        check_servers(subject, via, is_given)
+        check_servers(subject, sources)
             .map_err(|refusal| Usage::new(format!("{}: {refusal}", subject.name)))?;
     }
     Ok(())
@@ -40,17 +36,13 @@ pub(crate) fn check_open_files(profile: &Profile, subjects: &[SubjectRequest]) -
     )))
 }
 
-fn check_servers(
-    subject: &SubjectRequest,
-    via: Via,
-    is_given: &dyn Fn(Server) -> bool,
-) -> Result<(), NeedsLinux> {
-    if via == Via::Docker && subject.backend == Backend::Cluster {
+fn check_servers(subject: &SubjectRequest, sources: &Sources) -> Result<(), NeedsLinux> {
+    if sources.via == Via::Docker && subject.backend == Backend::Cluster {
         LinuxOnly::OwnNodesInContainers.require()?;
     }
-    for target in targets(subject).into_iter().filter(|target| target.is_started(is_given)) {
+    for target in targets(subject).into_iter().filter(|target| target.is_started(sources)) {
         let deployment = &target.deployment;
-        match via {
+        match sources.via {
             Via::Native => target.server.check_as_process(deployment.durability, &deployment.setup)?,
             Via::Docker if target.server == Server::Kv && deployment.image.is_none() => {
                 LinuxOnly::OwnNodesInContainers.require()?;

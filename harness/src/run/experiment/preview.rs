@@ -5,9 +5,13 @@ use std::time::Duration;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::sweep::label;
 
-use super::probe::per_second;
-use super::question::{TRIAL_OVERHEAD, time_behind};
-use super::{CapacityTask, Experiment, Point, Task, remote_servers, service, sweep};
+use super::point::{Point, Task};
+use super::probe::{CapacityTask, per_second};
+use super::question::TRIAL_OVERHEAD;
+use super::remote_servers::describe_phase;
+use super::resolved::Experiment;
+use super::workers::time_behind;
+use super::{service, sweep};
 use crate::profile::{Profile, builtin};
 use crate::run::testbed::warm_up::WarmUpPlan;
 use crate::subject::{Deployment, Replicas, SubjectRequest};
@@ -20,74 +24,110 @@ const USUAL_STEPS: usize = 65;
 
 /// What `--dry-run` prints.
 pub(crate) fn plan(experiment: &Experiment) -> String {
-    let Experiment { axes, points, .. } = experiment;
     let mut lines = Vec::new();
-    for point @ Point { profile, subjects, values, headroom, curve, holds, .. } in points {
-        lines.extend((!axes.is_empty()).then(|| format!("At {}:", label(axes, values))));
-        lines.extend(profile.description.as_ref().map(|text| format!("Load: {text}")));
-        lines.extend(
-            subjects
-                .iter()
-                .filter_map(|it| Some(format!("{} is skipped: {}", it.name, it.obstacle(profile)?))),
-        );
-        match &experiment.task {
-            Task::Rounds => lines.push(timeline(profile, &able(point))),
-            Task::Capacity(search) => {
-                lines.push(timeline(&search.probe(profile, search.bounds.from_per_s), &able(point)));
-                lines.push(format!(
-                    "The search changes the rate from trial to trial, up to {}.",
-                    highest(search)
-                ));
-            }
+    for point in &experiment.points {
+        if !experiment.axes.is_empty() {
+            lines.push(format!("At {}:", label(&experiment.axes, &point.values)));
         }
-        lines.extend(service::preview(profile, subjects, point.has_more_trials(&experiment.task)));
-        if let Some(curve) = curve {
-            let first = per_second(curve.first_per_s);
-            let step = Span(curve.step_at(curve.first_per_s));
-            lines.push(format!("A curve: each system gets rising rates from {first} on, for {step} each, until it falls behind."));
-        }
-        lines.extend(
-            headroom.as_ref().map(|search| format!("Then a search for headroom, up to {}.", highest(search))),
-        );
-        let holds: Vec<_> =
-            holds.iter().map(|(name, length)| format!("{name} for {}", Span(*length))).collect();
-        lines.extend((!holds.is_empty()).then(|| format!("Then a soak test of {}.", holds.join(", "))));
+        lines.extend(plan_of_trials(point, &experiment.task));
+        lines.extend(service::preview(
+            &point.profile,
+            &point.subjects,
+            point.has_more_trials(&experiment.task),
+        ));
+        lines.extend(plan_of_later_stages(point));
     }
     lines.join("\n")
+}
+
+/// The lines about the load of a point, and about who gets it.
+fn plan_of_trials(point: &Point, task: &Task) -> Vec<String> {
+    let profile = &point.profile;
+    let mut lines = Vec::new();
+    if let Some(text) = &profile.description {
+        lines.push(format!("Load: {text}"));
+    }
+    for subject in &point.subjects {
+        if let Some(obstacle) = subject.obstacle(profile) {
+            lines.push(format!("{} is skipped: {obstacle}", subject.name));
+        }
+    }
+    match task {
+        Task::Rounds => lines.push(timeline(profile, &able(point))),
+        Task::Capacity(search) => {
+            lines.push(timeline(&search.probe(profile, search.bounds.from_per_s), &able(point)));
+            lines
+                .push(format!("The search changes the rate from trial to trial, up to {}.", highest(search)));
+        }
+    }
+    lines
+}
+
+/// The lines about the curve, the search for headroom and the soak test of a point.
+fn plan_of_later_stages(point: &Point) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(curve) = &point.curve {
+        let first = per_second(curve.first_per_s);
+        let step = Span(curve.step_at(curve.first_per_s));
+        lines.push(format!(
+            "A curve: each system gets rising rates from {first} on, for {step} each, until it falls behind."
+        ));
+    }
+    if let Some(search) = &point.headroom {
+        lines.push(format!("Then a search for headroom, up to {}.", highest(search)));
+    }
+    if !point.holds.is_empty() {
+        let holds: Vec<_> =
+            point.holds.iter().map(|(name, length)| format!("{name} for {}", Span(*length))).collect();
+        lines.push(format!("Then a soak test of {}.", holds.join(", ")));
+    }
+    lines
 }
 
 fn highest(search: &CapacityTask) -> String {
     per_second(search.bounds.to_per_s)
 }
 
+/// The subjects that can run the point's load.
 fn able(point: &Point) -> Vec<&SubjectRequest> {
     point.subjects.iter().filter(|subject| subject.obstacle(&point.profile).is_none()).collect()
 }
 
 /// The subjects, then phases, faults and events in order of time.
 fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
-    let names = subjects.iter().map(|subject| match Deployment::of(subject).replicas {
-        1 => subject.name.clone(),
-        // The store may be one that runs already, with any number of members.
-        _ if subject.backend.traits().replicas == Replicas::Members
-            && !subject.overrides.contains_key("replicas") =>
-        {
-            subject.name.clone()
-        }
-        replicas => format!("{} ({replicas} replicas)", subject.name),
-    });
-    let (mut events, mut at) = (Vec::new(), Duration::ZERO);
+    let mut events = Vec::new();
+    let mut start = Duration::ZERO;
     for phase in &profile.phases {
-        events.push((at, format!("phase {}: {}", phase.name, remote_servers::load(phase))));
-        at += phase.duration.0;
+        events.push((start, format!("phase {}: {}", phase.name, describe_phase(phase))));
+        start += phase.duration.0;
     }
-    events.extend(profile.timeline().iter().map(|fault| (fault.at.0, format!("fault: {fault}"))));
-    events.extend(profile.consumer_events().into_iter().map(|(at, what)| (at, format!("consumers: {what}"))));
-    events.push((at, format!("drain, for at most {}", profile.drain_deadline)));
+    for fault in &profile.faults {
+        events.push((fault.at.0, format!("fault: {fault}")));
+    }
+    for (at, what) in profile.consumer_events() {
+        events.push((at, format!("consumers: {what}")));
+    }
+    events.push((start, format!("drain, for at most {}", profile.drain_deadline)));
     events.sort_by_key(|(at, _)| *at);
-    let lines = events.iter().map(|(at, what)| format!("{:>8}  {what}", Span(*at).to_string()));
-    let head = format!("Each trial of {}:", names.collect::<Vec<_>>().join(", "));
-    std::iter::once(head).chain(lines).collect::<Vec<_>>().join("\n")
+
+    let names: Vec<_> = subjects.iter().map(|subject| name_with_replicas(subject)).collect();
+    let mut text = format!("Each trial of {}:", names.join(", "));
+    for (at, what) in events {
+        text += &format!("\n{:>8}  {what}", Span(at).to_string());
+    }
+    text
+}
+
+fn name_with_replicas(subject: &SubjectRequest) -> String {
+    let replicas = Deployment::of(subject).replicas;
+    // The store may be one that runs already, with any number of members.
+    let is_unknown =
+        subject.backend.traits().replicas == Replicas::Members && !subject.overrides.contains_key("replicas");
+    if replicas == 1 || is_unknown {
+        subject.name.clone()
+    } else {
+        format!("{} ({replicas} replicas)", subject.name)
+    }
 }
 
 /// What a run says about its length before it starts.
@@ -96,8 +136,7 @@ pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
     let mut lines = vec![estimate(&parts(experiment))];
     let round = round_length(points);
     let curves: Duration = points.iter().map(curve_length).sum();
-    let has_fixed_rounds =
-        experiment.profile.trials != Profile::AUTO_TRIALS && matches!(experiment.task, Task::Rounds);
+    let has_fixed_rounds = experiment.profile.trials != Profile::AUTO_TRIALS && experiment.task.is_rounds();
     if has_fixed_rounds && round.saturating_mul(experiment.profile.trials) + curves >= LONG_RUN {
         lines.extend(shorter(experiment, round));
     }
@@ -116,8 +155,10 @@ fn shorter(experiment: &Experiment, round: Duration) -> Option<String> {
         return Some(format!("for a first look, `--profile {steady}` measures for about {}", rough(total)));
     }
     let has_curve = points.iter().any(|point| point.curve.is_some());
-    (experiment.profile.trials > 1 && !has_curve)
-        .then(|| format!("for a first look, `--trials 1` takes about {}", rough(round)))
+    if experiment.profile.trials == 1 || has_curve {
+        return None;
+    }
+    Some(format!("for a first look, `--trials 1` takes about {}", rough(round)))
 }
 
 fn times(each: Duration, count: usize) -> Duration {
@@ -133,7 +174,7 @@ fn round_length(points: &[Point]) -> Duration {
     points.iter().map(|point| times(trial_length(&point.profile), able(point).len())).sum()
 }
 
-/// That of one round.
+/// The time that the clients of all subjects take to connect, in one round.
 fn connecting_time(point: &Point) -> Duration {
     able(point).iter().map(|subject| subject.connecting_time(&point.profile)).sum()
 }
@@ -164,55 +205,78 @@ impl Part {
 /// The trials that give the figures, and all that comes with them.
 fn parts(experiment: &Experiment) -> Vec<Part> {
     let points = &experiment.points;
-    let profile = &experiment.profile;
-    let is_auto = profile.trials == Profile::AUTO_TRIALS;
-    let rounds = if is_auto { TRIALS_MIN } else { profile.trials as usize };
-    let servers: usize = (0..experiment.subjects.len())
-        .map(|at| sweep::deployments(points.iter().map(|point| &point.subjects[at])))
-        .sum();
-    // Each hold has fresh servers.
-    let held: usize = points.iter().map(|point| point.holds.len()).sum();
-    let mut warm_ups = servers + held;
-    let main = match &experiment.task {
-        Task::Capacity(search) => Part::up_to(search.time_limit, "to search"),
-        Task::Rounds
-            if is_auto
-                && points
-                    .iter()
-                    .all(|point| point.curve.is_none() || point.wants_all_rounds(&experiment.gates)) =>
-        {
-            // The budget includes the first warm-ups.
-            warm_ups = held;
-            let least = times(round_length(points), rounds);
-            Part {
-                least,
-                most: profile.budget.0.max(least),
-                purpose: "for trials until the result is decided".to_owned(),
-            }
-        }
-        Task::Rounds => {
-            let trials: usize = points.iter().map(|point| able(point).len() * rounds).sum();
-            let at = if points.len() > 1 { format!(" at {} points", points.len()) } else { String::new() };
-            let purpose = format!("for {trials} trial{}{at}", if trials == 1 { "" } else { "s" });
-            Part::about(times(round_length(points), rounds), &purpose)
-        }
-    };
-    let warm_up = WarmUpPlan::from_profile(profile, is_auto && matches!(experiment.task, Task::Rounds)).limit;
     let searches = points
         .iter()
         .filter_map(|point| Some(times(point.headroom.as_ref()?.time_limit, point.subjects.len())));
     let holds = points.iter().flat_map(|point| &point.holds).map(|(_, length)| *length);
-    let connecting: Duration = points.iter().map(connecting_time).sum();
-    let connects_long =
-        points.iter().any(|point| connecting_time(point) >= times(TRIAL_OVERHEAD, point.subjects.len()));
     let others = [
-        Part::about(times(connecting, rounds * usize::from(connects_long)), "to open topics and connect"),
-        Part::up_to(times(warm_up, warm_ups), "to warm up"),
+        Part::about(
+            times(long_connecting_time(points), least_rounds(&experiment.profile)),
+            "to open topics and connect",
+        ),
+        Part::up_to(warm_up_time(experiment), "to warm up"),
         Part::about(points.iter().map(curve_length).sum(), "to measure the curve"),
         Part::up_to(searches.sum(), "to search for headroom"),
         Part::about(holds.sum(), "for the soak test"),
     ];
-    std::iter::once(main).chain(others.into_iter().filter(|part| !part.most.is_zero())).collect()
+    let mut parts = vec![main_part(experiment)];
+    parts.extend(others.into_iter().filter(|part| !part.most.is_zero()));
+    parts
+}
+
+/// The time of the rounds, or of the capacity search.
+fn main_part(experiment: &Experiment) -> Part {
+    if let Task::Capacity(search) = &experiment.task {
+        return Part::up_to(search.time_limit, "to search");
+    }
+    let points = &experiment.points;
+    let rounds = least_rounds(&experiment.profile);
+    let least = times(round_length(points), rounds);
+    if may_use_whole_budget(experiment) {
+        let most = experiment.profile.budget.0.max(least);
+        return Part { least, most, purpose: "for trials until the result is decided".to_owned() };
+    }
+    let trials: usize = points.iter().map(|point| able(point).len() * rounds).sum();
+    let plural = if trials == 1 { "" } else { "s" };
+    let at = if points.len() > 1 { format!(" at {} points", points.len()) } else { String::new() };
+    Part::about(least, &format!("for {trials} trial{plural}{at}"))
+}
+
+fn least_rounds(profile: &Profile) -> usize {
+    if profile.trials == Profile::AUTO_TRIALS { TRIALS_MIN } else { profile.trials as usize }
+}
+
+fn has_auto_rounds(experiment: &Experiment) -> bool {
+    experiment.task.is_rounds() && experiment.profile.trials == Profile::AUTO_TRIALS
+}
+
+/// Whether the rounds go on until the result is decided. With a curve, the least number is often enough.
+fn may_use_whole_budget(experiment: &Experiment) -> bool {
+    has_auto_rounds(experiment)
+        && experiment
+            .points
+            .iter()
+            .all(|point| point.curve.is_none() || point.wants_all_rounds(&experiment.gates))
+}
+
+/// The most that the warm-ups take, without those that the budget includes.
+fn warm_up_time(experiment: &Experiment) -> Duration {
+    let points = &experiment.points;
+    // Each soak test has fresh servers.
+    let mut warm_ups: usize = points.iter().map(|point| point.holds.len()).sum();
+    if !may_use_whole_budget(experiment) {
+        for index in 0..experiment.subjects.len() {
+            warm_ups += sweep::count_deployments(points, index);
+        }
+    }
+    times(WarmUpPlan::from_profile(&experiment.profile, has_auto_rounds(experiment)).limit, warm_ups)
+}
+
+/// The time that the clients of one round take to connect; zero if the overhead of a trial covers that at every point.
+fn long_connecting_time(points: &[Point]) -> Duration {
+    let is_long =
+        points.iter().any(|point| connecting_time(point) >= times(TRIAL_OVERHEAD, point.subjects.len()));
+    if is_long { points.iter().map(connecting_time).sum() } else { Duration::ZERO }
 }
 
 /// The least and the most that the run should take, once its servers have started.
@@ -220,10 +284,15 @@ pub(crate) fn forecast(experiment: &Experiment) -> [Duration; 2] {
     total(&parts(experiment))
 }
 
+/// The least and the most that these parts take together.
 fn total(parts: &[Part]) -> [Duration; 2] {
-    let sum =
-        |time: fn(&Part) -> Duration| parts.iter().map(time).fold(Duration::ZERO, Duration::saturating_add);
-    [sum(|part| part.least), sum(|part| part.most)]
+    let mut least = Duration::ZERO;
+    let mut most = Duration::ZERO;
+    for part in parts {
+        least = least.saturating_add(part.least);
+        most = most.saturating_add(part.most);
+    }
+    [least, most]
 }
 
 /// The whole time first, and then its parts.
@@ -254,10 +323,15 @@ pub(crate) fn between(least: Duration, most: Duration) -> String {
     }
 }
 
+/// Like `40 s`, `5 min` or `2 h 5 min`.
 fn rough(time: Duration) -> String {
-    match (time.as_secs(), time.as_secs().div_ceil(60)) {
-        (seconds @ ..100, _) => format!("{} s", seconds.max(1)),
-        (_, minutes @ ..100) => format!("{minutes} min"),
-        (_, minutes) => format!("{} h {} min", minutes / 60, minutes % 60),
+    let seconds = time.as_secs();
+    let minutes = seconds.div_ceil(60);
+    if seconds < 100 {
+        format!("{} s", seconds.max(1))
+    } else if minutes < 100 {
+        format!("{minutes} min")
+    } else {
+        format!("{} h {} min", minutes / 60, minutes % 60)
     }
 }

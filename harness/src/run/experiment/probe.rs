@@ -8,7 +8,6 @@ use std::time::Duration;
 use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 
-use super::Point;
 use crate::capacity::Bounds;
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::units::{Rate, Span};
@@ -33,15 +32,15 @@ const RAMP_STEPS: u32 = 20;
 
 /// What a search looks for, and how.
 #[derive(Clone, Debug)]
-pub struct CapacityTask {
+pub(crate) struct CapacityTask {
     /// The objectives; all must hold.
-    pub slo: Vec<Slo>,
+    pub(crate) slo: Vec<Slo>,
     /// The range and precision of the search.
-    pub bounds: Bounds,
+    pub(crate) bounds: Bounds,
     /// Length of the measured phase of a trial, at least.
-    pub step: Duration,
+    pub(crate) step: Duration,
     /// The time limit of the whole search; the trials that are still due at that point run beyond it.
-    pub time_limit: Duration,
+    pub(crate) time_limit: Duration,
 }
 
 impl CapacityTask {
@@ -49,23 +48,27 @@ impl CapacityTask {
     pub(crate) fn probe(&self, base: &Profile, rate: f64) -> Profile {
         let Some(like) = typical_phase(base).cloned() else { return base.clone() };
         let phase = Phase { name: PHASE.to_owned(), measured: true, drain_first: false, ..like };
-        alone(base, phase, Some(rate), self.step_at(rate))
+        with_only_phase(base, phase, Some(rate), self.step_at(rate))
     }
 
     /// Length of the measured phase at a rate: long enough for the percentiles that are judged.
     fn step_at(&self, rate: f64) -> Duration {
-        let rarity = |slo: &Slo| match slo.metric() {
-            Metric::ResponseP50 | Metric::EndToEndP50 => 0.5,
-            Metric::ResponseP90 | Metric::EndToEndP90 => 0.1,
-            Metric::ResponseP95 | Metric::EndToEndP95 | Metric::ServiceP95 => 0.05,
-            Metric::ResponseP99 | Metric::EndToEndP99 => 0.01,
-            // No length is enough for a maximum, so it gets that of the highest percentile.
-            Metric::ResponseP999 | Metric::EndToEndP999 | Metric::ResponseMax | Metric::EndToEndMax => 0.001,
-            _ => 1.0,
-        };
-        let rarest = self.slo.iter().map(rarity).fold(1.0, f64::min);
+        let rarest = self.slo.iter().map(|slo| share_beyond(slo.metric())).fold(1.0, f64::min);
         let enough = Duration::from_secs_f64((TAIL_MESSAGES_MIN / rarest / rate).min(3_600.0));
         enough.min(self.time_limit / STEP_SHARE).max(self.step)
+    }
+}
+
+/// The share of the messages that lie beyond a percentile; 1 for any other metric.
+fn share_beyond(metric: Metric) -> f64 {
+    match metric {
+        Metric::ResponseP50 | Metric::EndToEndP50 => 0.5,
+        Metric::ResponseP90 | Metric::EndToEndP90 => 0.1,
+        Metric::ResponseP95 | Metric::EndToEndP95 | Metric::ServiceP95 => 0.05,
+        Metric::ResponseP99 | Metric::EndToEndP99 => 0.01,
+        // No length is enough for a maximum, so it gets that of the highest percentile.
+        Metric::ResponseP999 | Metric::EndToEndP999 | Metric::ResponseMax | Metric::EndToEndMax => 0.001,
+        _ => 1.0,
     }
 }
 
@@ -77,32 +80,6 @@ pub(super) fn typical_phase(profile: &Profile) -> Option<&Phase> {
         .min_by_key(|phase| (phase.only_consumes(), !phase.measured, phase.model != Model::Open))
 }
 
-/// The phase that a hold prolongs: the objective's, else the first closed one, else the heaviest.
-pub(crate) fn held_phase(point: &Point) -> Option<&Phase> {
-    let rank = |phase: &&Phase| {
-        let is_judged = point.objective.as_ref().is_some_and(|it| it.phase == phase.name);
-        let rate = if let Some(RateShape::Constant(rate)) = phase.rate { rate.get() } else { 0.0 };
-        // A store's table shows the closed phase with the most clients.
-        let clients = phase.operation.as_ref().and(phase.in_flight);
-        // Positive numbers are in the order of their bits.
-        (
-            is_judged,
-            phase.consumers == Consumers::Running,
-            phase.model == Model::Closed,
-            clients,
-            rate.to_bits(),
-            phase.duration.0,
-        )
-    };
-    point
-        .profile
-        .phases
-        .iter()
-        .rev()
-        .filter(|phase| phase.measured && !phase.only_consumes())
-        .max_by_key(rank)
-}
-
 /// The load of a hold. A changing rate repeats at its own pace, in whole cycles.
 pub(crate) fn hold_profile(
     base: &Profile,
@@ -110,19 +87,20 @@ pub(crate) fn hold_profile(
     rate_per_s: Option<f64>,
     length: Duration,
 ) -> Profile {
-    let (mut base, mut phase) = (base.clone(), phase.clone());
+    let mut base = base.clone();
+    let mut phase = phase.clone();
     base.settle_in(&phase.name);
     // Its fresh servers warm up as those of the rounds did.
     base.warm_up = Some(Span(base.warm_up_limit()));
-    let length = repeat(&mut phase, length);
-    let mut profile = alone(&base, phase, rate_per_s, length);
+    let length = repeat_rate(&mut phase, length);
+    let mut profile = with_only_phase(&base, phase, rate_per_s, length);
     // Consumers that are slower than the producers fall behind for all of that time.
     profile.drain_deadline.0 = (profile.drain_deadline.0 + length * 2).min(DRAIN_MAX);
     profile
 }
 
 /// Makes the rate of a phase repeat for `length`, and returns how long that takes.
-fn repeat(phase: &mut Phase, length: Duration) -> Duration {
+fn repeat_rate(phase: &mut Phase, length: Duration) -> Duration {
     let cycle = phase.duration.0;
     let steps = match &mut phase.rate {
         None | Some(RateShape::Constant(_)) => return length,
@@ -131,15 +109,11 @@ fn repeat(phase: &mut Phase, length: Duration) -> Duration {
             return length;
         }
         Some(RateShape::Steps(steps)) => steps.clone(),
-        Some(RateShape::Ramp { from, to }) => {
-            let share = |step| (f64::from(step) + 0.5) / f64::from(RAMP_STEPS);
-            (0..RAMP_STEPS)
-                .map(|step| Rate::per_second(from.get() + (to.get() - from.get()) * share(step)))
-                .collect()
-        }
+        Some(RateShape::Ramp { from, to }) => ramp_as_steps(*from, *to),
         Some(RateShape::Spike { base, peak, at, lasts }) => {
             let spike = at.0.as_nanos()..(at.0 + lasts.0).as_nanos();
-            let step_ns = [spike.start, spike.end].into_iter().fold(cycle.as_nanos(), common_divisor);
+            // The longest step with which the spike begins and ends at a step.
+            let step_ns = common_divisor(common_divisor(cycle.as_nanos(), spike.start), spike.end);
             if length.max(cycle).as_nanos() / step_ns > STEPS_MAX {
                 // The spike comes once, and the base rate fills the rest.
                 return length.max(cycle);
@@ -157,37 +131,61 @@ fn repeat(phase: &mut Phase, length: Duration) -> Duration {
     cycle * cycles.into()
 }
 
+/// Steps that send as many messages as the ramp: each has the rate at its middle.
+fn ramp_as_steps(from: Rate, to: Rate) -> Vec<Rate> {
+    let mut steps = Vec::new();
+    for step in 0..RAMP_STEPS {
+        let middle = (f64::from(step) + 0.5) / f64::from(RAMP_STEPS);
+        steps.push(Rate::per_second(from.get() + (to.get() - from.get()) * middle));
+    }
+    steps
+}
+
 fn common_divisor(a: u128, b: u128) -> u128 {
     if b == 0 { a } else { common_divisor(b, a % b) }
 }
 
 /// One phase of `base` alone, after a short warm-up. All that a message depends on stays as it is.
-pub(super) fn alone(base: &Profile, mut phase: Phase, rate_per_s: Option<f64>, length: Duration) -> Profile {
+pub(super) fn with_only_phase(
+    base: &Profile,
+    mut phase: Phase,
+    rate_per_s: Option<f64>,
+    length: Duration,
+) -> Profile {
     if let Some(rate) = rate_per_s {
         // What a closed phase keeps in flight is no bound for an open one.
-        phase.in_flight = phase.in_flight.filter(|_| phase.model == Model::Open);
-        (phase.model, phase.rate) = (Model::Open, Some(RateShape::Constant(Rate::per_second(rate))));
+        if phase.model != Model::Open {
+            phase.in_flight = None;
+        }
+        phase.model = Model::Open;
+        phase.rate = Some(RateShape::Constant(Rate::per_second(rate)));
     }
-    (phase.duration, phase.consumers) = (Span(length), Consumers::Running);
+    phase.duration = Span(length);
+    phase.consumers = Consumers::Running;
     let is_level = matches!(phase.rate, None | Some(RateShape::Constant(_)));
-    let warmup = (is_level && phase.name != "warmup").then(|| Phase {
-        name: "warmup".to_owned(),
-        duration: Span((length / 4).clamp(Duration::from_millis(200), Duration::from_secs(2))),
-        measured: false,
-        drain_first: false,
-        ..phase.clone()
-    });
+    let mut phases = Vec::new();
+    if is_level && phase.name != "warmup" {
+        phases.push(Phase {
+            name: "warmup".to_owned(),
+            duration: Span((length / 4).clamp(Duration::from_millis(200), Duration::from_secs(2))),
+            measured: false,
+            drain_first: false,
+            ..phase.clone()
+        });
+    }
+    phases.push(phase);
     let mut profile = base.clone();
     // Faults and users are part of a timeline, which these phases replace.
     profile.clear_timeline();
     profile.users.clear();
     profile.gates.clear();
-    (profile.trials, profile.judge_growth) = (1, false);
-    profile.phases = warmup.into_iter().chain([phase]).collect();
+    profile.trials = 1;
+    profile.judge_growth = false;
+    profile.phases = phases;
     profile
 }
 
-/// `Rate` would show 3.93 a second as 14148/h.
+/// Formats a rate for a message to the user. `Rate` would show 3.93 a second as 14148/h.
 pub(crate) fn per_second(rate: f64) -> String {
     if rate < 100.0 {
         format!("{}/s", (rate * 100.0).round() / 100.0)

@@ -3,14 +3,21 @@
 
 use indexmap::IndexSet;
 
-use super::{Experiment, Usage, secrets};
+use super::resolved::Experiment;
+use super::secrets;
+use super::usage::Usage;
 use crate::profile::Profile;
 use crate::subject::program::ProgramConfig;
 use crate::subject::{ClientSettings, Deployment, Endpoints, SubjectRequest, configure_at};
 
 /// Lines with all that the subjects run. Control characters are escaped, so a profile cannot hide a part of it.
 pub(crate) fn commands(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {
-    subjects.iter().flat_map(|it| own_command(profile, it).into_iter().chain(of_server(it))).collect()
+    let mut lines = Vec::new();
+    for subject in subjects {
+        lines.extend(own_command(profile, subject));
+        lines.extend(of_server(subject));
+    }
+    lines
 }
 
 /// The same for all points, since a sweep can change a command.
@@ -23,7 +30,8 @@ pub(crate) fn of_servers(experiment: &Experiment) -> IndexSet<String> {
     experiment.points.iter().flat_map(|point| &point.subjects).flat_map(of_server).collect()
 }
 
-pub(crate) fn needs_consent(subject: &SubjectRequest) -> bool {
+/// Whether the subject, or the configuration of one of its servers, can run commands.
+fn needs_consent(subject: &SubjectRequest) -> bool {
     subject.backend.traits().runs_commands
         || !configuration(subject).is_empty()
         || subject.children().iter().any(needs_consent)
@@ -45,6 +53,7 @@ pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     )))
 }
 
+/// The line about the command of a subject that is a program.
 fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
     if !subject.backend.traits().runs_commands {
         return None;
@@ -55,17 +64,25 @@ fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
     Some(format!("{} runs {command:?} in {directory:?}", subject.name.escape_debug()))
 }
 
+/// Lines about what the subject's server runs, and where its settings come from.
 fn of_server(subject: &SubjectRequest) -> Vec<String> {
     if subject.backend.is_composite() {
         let lines = subject.children().into_iter().flat_map(|child| of_server(&child));
         return lines.map(|line| format!("in {}, {line}", subject.name.escape_debug())).collect();
     }
     let Deployment { image, program, .. } = Deployment::of(subject);
-    let mut facts = Vec::from_iter(image.map(|image| format!("runs the image {image:?}")));
-    facts.extend(program.map(|program| format!("runs the program {program:?}")));
+    let mut facts = Vec::new();
+    if let Some(image) = image {
+        facts.push(format!("runs the image {image:?}"));
+    }
+    if let Some(program) = program {
+        facts.push(format!("runs the program {program:?}"));
+    }
     facts.extend(configuration(subject));
     if let Ok(Some(settings)) = subject.server_settings() {
-        facts.extend(settings.companion().map(|file| format!("also takes those of {file:?}")));
+        if let Some(file) = settings.companion() {
+            facts.push(format!("also takes those of {file:?}"));
+        }
         facts.extend(settings.left_out().iter().map(|line| format!("leaves out {line}")));
     }
     facts.iter().map(|fact| format!("{} {fact}", subject.name.escape_debug())).collect()
@@ -74,13 +91,14 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
 /// The parts of a server's configuration that need consent.
 fn configuration(subject: &SubjectRequest) -> Vec<String> {
     let setup = Deployment::of(subject).setup;
-    let settings =
-        subject.backend.server_kinds().iter().flat_map(|&server| setup.settings_that_need_consent(server));
-    let settings = settings.map(|(key, value)| format!("sets {key} = {:?}", secrets::masked(value)));
-    setup
-        .file
-        .iter()
-        .map(|file| format!("takes its server's settings from {file:?}"))
-        .chain(settings)
-        .collect()
+    let mut parts = Vec::new();
+    if let Some(file) = &setup.file {
+        parts.push(format!("takes its server's settings from {file:?}"));
+    }
+    for &server in subject.backend.server_kinds() {
+        for (key, value) in setup.settings_that_need_consent(server) {
+            parts.push(format!("sets {key} = {:?}", secrets::masked(value)));
+        }
+    }
+    parts
 }

@@ -39,23 +39,23 @@ pub(crate) async fn announce(
 fn warning(server: Server, external: &External, profile: &Profile) -> Option<String> {
     let host = elsewhere(&external.address)?;
     let variable = server.address_variable()?;
-    let phases = profile.phases.iter().map(load).collect::<Vec<_>>().join(", ");
+    let phases = profile.phases.iter().map(describe_phase).collect::<Vec<_>>().join(", ");
     Some(format!(
         "{variable} names {host}, which is not this machine. What this run creates there begins with `qb-` and is \
          removed again. In each of its trials it gets: {phases}. `--at {server}=…` starts at once."
     ))
 }
 
-pub(crate) fn load(phase: &Phase) -> String {
-    let rate = match (&phase.rate, phase.model) {
-        (Some(rate), Model::Open) => match serde_json::to_value(rate) {
-            Ok(serde_json::Value::String(rate)) => rate,
+/// Like `500/s for 5s`, or `top speed with 100 in flight for 5s`.
+pub(super) fn describe_phase(phase: &Phase) -> String {
+    let rate = match (&phase.rate, phase.model, phase.in_flight) {
+        (Some(rate), Model::Open, _) => match serde_json::to_value(rate) {
+            Ok(serde_json::Value::String(constant)) => constant,
             Ok(shape) => shape.to_string(),
             Err(_) => "its own rate".to_owned(),
         },
-        _ => phase
-            .in_flight
-            .map_or("top speed".to_owned(), |count| format!("top speed with {count} in flight")),
+        (_, _, Some(count)) => format!("top speed with {count} in flight"),
+        (_, _, None) => "top speed".to_owned(),
     };
     format!("{rate} for {}", phase.duration)
 }

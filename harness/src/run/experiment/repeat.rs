@@ -1,102 +1,169 @@
-//! The command line that repeats a run.
+//! The commands that repeat a run. They are made of the flags that were given, and of the few values that the run has settled.
+//!
+//! A flag that is in none of the lists below is left out. That is for flags like `--out`, which change no figure.
 
 use queuebench_testcontainers::{External, Server, Via};
 
-use super::compare::given_servers;
+use super::assignment::Assignment;
+use super::command_line::{Flags, quoted};
+use super::draft::Draft;
 use super::folder_profile::Repeat;
-use super::options::{RunOptions, trials_word};
-use super::resolve::Draft;
-use super::{Task, class_name, quoted, set};
+use super::gate_options::needs_baseline;
+use super::key::is_key_of_fault;
+use super::key_flags::{KeyFlag, Scope, trials_word};
+use super::request::Request;
+use super::servers::Sources;
 use crate::subject::{Deployment, SubjectRequest};
 
-/// The whole command, but for `--sweep`.
-pub(super) fn command(request: &Draft, options: &RunOptions) -> String {
-    // Naming the profile's number of trials would turn off the hold of an objective.
-    let trials = options.trials.or(options.load.slo.is_empty().then_some(request.profile.trials));
-    let is_rounds = matches!(request.task, Task::Rounds);
-    [
-        if options.caller.is_some() {
-            format!("queuebench {}", request.command)
-        } else {
-            with_program(request)
-        },
-        options.load.words(),
-        fault_flags(options),
-        set::words(options, |_| true),
-        flag("replicas", options.place.replicas),
-        flag("shards", options.shards),
-        flag("trials", trials.filter(|_| is_rounds).map(trials_word)),
-        flag("budget", options.budget.filter(|_| is_rounds)),
-        flag("hold", options.hold),
-        flag("data-dir", options.place.data_dir.as_ref().map(|folder| folder.display())),
-        outside_the_profile(options, &request.subjects),
-        options.gates.words(),
-    ]
-    .concat()
-}
+const FAULTS: &[&str] = &["faults", "upgrade-to"];
+/// What no profile can say, in the order of the command.
+const OUTSIDE_THE_PROFILE: &[&str] = &[
+    "slo",
+    "headroom",
+    "curve",
+    "allow-harm",
+    "allow-programs",
+    "seed",
+    "durability",
+    "via",
+    "at",
+    "on",
+    "image",
+    "context",
+    "namespace",
+    "pod-template",
+    "start-timeout",
+    "runner-timeout",
+    "ssh-config",
+    "remote-program",
+    "clock-tolerance",
+    "secret",
+    "gate",
+    "baseline",
+    "any-baseline",
+    "strict",
+];
 
-/// The commands that repeat the run from the profiles in its folder.
-pub(super) fn in_folder(request: &Draft, options: &RunOptions) -> Repeat {
-    // The profile has these two, but only as flags do they turn off the hold.
-    let has_own_length = options.trials.is_some() || options.load.shape.duration.is_some();
-    let none = (has_own_length && !options.load.slo.is_empty()).then(|| "0s".to_owned());
-    let mut command = request.folder_command.clone();
-    if let Task::Capacity(_) = request.task {
-        // It sets the length of a step.
-        command += &flag("duration", options.load.shape.duration);
+/// The given flags, with the values that the run has settled: its keys, its defaults, and addresses without their passwords.
+pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -> Flags {
+    let Request { load, question, servers, .. } = request;
+    let mut flags = request.flags.clone();
+    for assignment in [load.flags(Scope::Load), load.flags(Scope::Run)].concat() {
+        flags.replace(&assignment.key, [&assignment.text]);
     }
-    command += &flag("hold", options.hold.map(|span| span.to_string()).or(none));
-    command += &outside_the_profile(options, &request.subjects);
-    command += &options.gates.without_baseline().words();
-    let has_baseline = options.gates.baseline.is_some();
-    // A named fault moves with a swept duration.
-    let faults = fault_flags(options) + &set::words(options, |text| text.starts_with("fault."));
-    Repeat { sweep: format!("{command}{faults}"), point: command, has_baseline }
+    flags.replace("set", load.set.iter().map(Assignment::word));
+    flags.replace("slo", &question.slo);
+    flags.replace("headroom", question.headroom);
+    flags.replace("hold", question.hold);
+    flags.replace("seed", [request.seed]);
+    flags.replace("data-dir", servers.data_dir.as_ref().map(|folder| folder.display()));
+    flags.replace("at", addresses_without_passwords(&servers.sources, &draft.subjects));
+    if servers.sources.via == Via::Auto {
+        flags.remove("via");
+    }
+    // The command names the profile and the trials, which turns the curve off by default.
+    flags.remove("curve");
+    if has_curve {
+        flags.add("curve", []);
+    }
+    if !draft.task.is_rounds() {
+        // The search's own words have its trials, and it has no budget.
+        flags.remove("trials");
+        flags.remove("budget");
+    } else if !flags.has("trials") && question.slo.is_empty() {
+        // With an objective, this flag would turn off the soak test.
+        flags.replace("trials", [trials_word(draft.profile.trials)]);
+    }
+    flags
 }
 
-fn fault_flags(options: &RunOptions) -> String {
-    flag("faults", options.faults.iter().map(|scenario| scenario.name()))
-        + &flag("upgrade-to", &options.upgrade_to)
+/// The values of `--at`: first those for single subjects, then those for kinds of servers.
+fn addresses_without_passwords(sources: &Sources, subjects: &[SubjectRequest]) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for subject in subjects {
+        // With the name of a server, the flag would reach all subjects on that kind of server.
+        if subject.name.parse::<Server>().is_err()
+            && let Some(address) = Deployment::of(subject).at
+        {
+            addresses.push(format!("{}={}", subject.name, External::at(address).shown()));
+        }
+    }
+    for (server, external) in sources.used_by(subjects) {
+        addresses.push(format!("{server}={}", external.shown()));
+    }
+    addresses
 }
 
-fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> String {
-    // `shown` omits any password in an address.
-    let own = subjects.iter().filter(|subject| subject.name.parse::<Server>().is_err());
-    let own =
-        own.filter_map(|it| Some(format!("{}={}", it.name, External::at(Deployment::of(it).at?).shown())));
-    let shared =
-        given_servers(options, subjects).into_iter().map(|(server, at)| format!("{server}={}", at.shown()));
-    [
-        flag("slo", &options.load.slo),
-        flag("headroom", options.load.headroom),
-        if options.curve == Some(true) { " --curve".to_owned() } else { String::new() },
-        if options.place.allow_harm { " --allow-harm".to_owned() } else { String::new() },
-        if options.allow_programs { " --allow-programs".to_owned() } else { String::new() },
-        flag("seed", [options.seed]),
-        flag("durability", options.place.durability.map(class_name)),
-        flag("via", Some(options.via).filter(|via| *via != Via::Auto)),
-        flag("at", own.chain(shared)),
-        options.placement.words(),
-    ]
-    .concat()
+/// The flags that all kinds of run share, but for `--sweep`.
+fn shared_words(flags: &Flags) -> String {
+    let mut names: Vec<&str> = KeyFlag::in_scope(Scope::Load).map(|flag| flag.key).collect();
+    names.extend(FAULTS);
+    names.extend(["set", "replicas"]);
+    names.extend(KeyFlag::in_scope(Scope::Run).map(|flag| flag.key));
+    names.extend(["hold", "data-dir"]);
+    names.extend(OUTSIDE_THE_PROFILE);
+    flags.words(&names)
 }
 
-fn flag(name: &str, values: impl IntoIterator<Item = impl ToString>) -> String {
-    values.into_iter().map(|value| format!(" --{name} {}", quoted(&value.to_string()))).collect()
+/// The whole command, but for `--sweep`.
+pub(super) fn command(request: &Request, draft: &Draft, flags: &Flags) -> String {
+    let start = match request.caller {
+        Some(_) => format!("queuebench {}", draft.command),
+        None => with_program(draft),
+    };
+    start + &shared_words(flags)
 }
 
 /// Names the program that runs. Under cargo that is the alias of this build, since another alias would compile again.
 fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
     if std::env::var_os("CARGO").is_none() {
         let called = std::env::args_os().next().unwrap_or_else(|| "queuebench".into());
-        return format!("{} {command}", quoted(&called.to_string_lossy()));
+        format!("{} {command}", quoted(&called.to_string_lossy()))
+    } else if subjects.iter().any(|subject| subject.backend.is_custom()) {
+        format!("cargo run --release -- {command}")
+    } else if !profile.users.is_empty() {
+        format!("cargo journeys {command}")
+    } else if cfg!(not(feature = "servers"))
+        && let Some(flags) = command.strip_prefix("compare queues")
+    {
+        format!("cargo compare-queues{flags}")
+    } else {
+        format!("cargo queuebench {command}")
     }
-    match command.strip_prefix("compare queues") {
-        _ if subjects.iter().any(|subject| subject.backend.is_custom()) => {
-            format!("cargo run --release -- {command}")
-        }
-        _ if !profile.users.is_empty() => format!("cargo journeys {command}"),
-        Some(flags) if cfg!(not(feature = "servers")) => format!("cargo compare-queues{flags}"),
-        _ => format!("cargo queuebench {command}"),
+}
+
+/// The commands that repeat the run from the profiles in its folder.
+pub(super) fn in_folder(draft: &Draft, settled: &Flags) -> Repeat {
+    let mut flags = settled.clone();
+    // The profile has these two, but only as flags do they turn off the soak test of an objective.
+    let has_own_length = flags.has("trials") || flags.has("duration");
+    if has_own_length && flags.has("slo") && !flags.has("hold") {
+        flags.replace("hold", ["0s"]);
     }
+    leave_out_baseline(&mut flags);
+
+    let mut point = draft.folder_command.clone();
+    if !draft.task.is_rounds() {
+        // It sets the length of a search's step.
+        point += &flags.words(&["duration"]);
+    }
+    point += &flags.words(&["hold"]);
+    point += &flags.words(OUTSIDE_THE_PROFILE);
+
+    // A named fault moves with a swept duration, so a sweep places it anew.
+    flags.replace("set", settled.values("set").iter().filter(|word| is_key_of_fault(word)));
+    let sweep = format!("{point}{}{}", flags.words(FAULTS), flags.words(&["set"]));
+    Repeat { point, sweep, has_baseline: settled.has("baseline") }
+}
+
+/// Keeps what can be judged where the baseline is not at hand.
+fn leave_out_baseline(flags: &mut Flags) {
+    flags.remove("baseline");
+    flags.remove("any-baseline");
+    let mut gates = flags.values("gate").to_vec();
+    gates.retain(|gate| !needs_baseline(gate));
+    if gates.is_empty() {
+        flags.remove("strict");
+    }
+    flags.replace("gate", gates);
 }

@@ -1,207 +1,360 @@
-//! Resolves a request's options and profile into an experiment, once, and checks it.
+//! Resolves a request into an experiment, once, and checks it.
 
+use std::path::PathBuf;
+
+use queuebench_model::AUTO;
 use queuebench_reports::run::Run;
-use queuebench_reports::sweep::label;
-use toml::Value;
+use queuebench_reports::sweep::{Axis, label};
 
-use super::key::{Key, Place};
-use super::options::RunOptions;
-use super::placement;
-use super::servers::Sources;
+use super::builder::PointBuilder;
+use super::capacity::SearchOptions;
+use super::command_line::sweep_flags;
+use super::draft::Draft;
+use super::gates::Gates;
+use super::pipeline::PipelineOptions;
+use super::point::{Point, Task};
+use super::question::Questions;
+use super::request::{Kind, Request};
+use super::resolved::{Experiment, Isolation};
+use super::usage::{Remarks, Usage};
 use super::{
-    Experiment, Gates, Isolation, Point, Remarks, Task, Usage, capacity, compare, curve, faults, platform,
-    question, repeat, scenario, service, set, standard, sweep, systems,
+    capacity, checks, compare, faults, machines, pipeline, platform, repeat, service, set, standard, sweep,
+    systems,
 };
-use crate::profile::{Profile, RateShape};
+use crate::profile::{Profile, RateShape, builtin};
 use crate::subject::SubjectRequest;
 
-/// What `compare`, `run` or `capacity` asks for, before the options that they share.
-pub(super) struct Draft {
-    pub(super) compared: String,
-    pub(super) subjects: Vec<SubjectRequest>,
-    pub(super) profile: Profile,
-    /// The command line that repeats it, without the program and those flags.
-    pub(super) command: String,
-    /// The same with the profile in the run's folder.
-    pub(super) folder_command: String,
-    pub(super) gates: Gates,
-    pub(super) task: Task,
-    /// The keys of `--set` with their values.
-    pub(super) fixed: Vec<(Key, Value)>,
-}
+impl Request {
+    /// Reads the profile and checks everything that can be checked without a server.
+    pub(crate) fn resolve(mut self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
+        self.load.take_flags_from_set()?;
+        self.refuse_needless_options()?;
+        let mut draft = self.draft(remarks)?;
+        let mut gates = self.read_gates(&draft)?;
+        self.fit(&mut draft, &mut gates, remarks)?;
 
-impl Draft {
-    /// The load that the flags and the `swept` values make of the profile. Every point comes from here.
-    pub(super) fn load(&self, options: &RunOptions, swept: &[(&Key, Value)]) -> anyhow::Result<Point> {
-        let (profile, subjects, flags) = self.unchecked(options, swept)?;
-        match profile.check() {
-            Ok(()) => Ok(Point::new(profile, subjects)),
-            Err(error) if flags.is_empty() || !swept.is_empty() || !self.fixed.is_empty() => {
-                Err(error.into())
+        // The load without a sweep.
+        let builder = self.point_builder(&draft.profile, &draft.subjects, &gates);
+        let set = set::resolve(&builder, &self.servers, remarks)?;
+        let base = builder.build(&set, &[])?;
+        if let Task::Capacity(search) = &mut draft.task {
+            capacity::fit(search, &base.profile, remarks)?;
+        }
+        let addresses = machines::addresses(&self.placement, &self.servers, &base.subjects)?;
+        builder.check(&base, remarks)?;
+        let require = checks::required(&self.require, &base.subjects)?;
+        capacity::say_how_read(&self.question.slo, remarks);
+        // A clone would keep the whole trace in memory for as long as the run lasts.
+        let profile = toml::Table::try_from(&base.profile)?.try_into()?;
+        let subjects = base.subjects.clone();
+
+        let (axes, mut points) = if self.load.sweep.is_empty() {
+            (Vec::new(), vec![base])
+        } else {
+            sweep::plan(&builder, &self.servers, &set, &base, remarks)?
+        };
+        self.complete_points(&mut points, &axes, &draft, remarks)?;
+        warn_of_gates(&gates, &points[0].profile, &draft.task, remarks);
+
+        let flags = repeat::settled_flags(&self, &draft, points[0].curve.is_some());
+        let command = repeat::command(&self, &draft, &flags);
+        for point in &mut points {
+            point.command = command.clone() + &sweep_flags(&axes, &point.values);
+        }
+        let all_values: Vec<String> = axes.iter().map(|axis| axis.values.join(",")).collect();
+        let files = machines::files(&self.placement, self.own_files(), &draft.profile, &points);
+
+        let mut experiment = Experiment {
+            command: command + &sweep_flags(&axes, &all_values),
+            repeat: repeat::in_folder(&draft, &flags),
+            name: self.name,
+            compared: draft.compared.to_owned(),
+            task: draft.task,
+            gates,
+            profile,
+            subjects,
+            axes,
+            points,
+            seed: self.seed,
+            user_code: self.caller.map(|caller| caller.user_code).unwrap_or_default(),
+            sources: self.servers.sources,
+            require,
+            data_dir: self.servers.data_dir,
+            allow_programs: self.allow_programs,
+            isolation: Isolation::Processes,
+            placement: None,
+            whereabouts: self.placement.whereabouts.clone(),
+            out: self.out,
+            metrics: self.metrics,
+            notes: Vec::new(),
+        };
+        experiment.placement = machines::place(&self.placement, &experiment, addresses, files)?;
+        Ok(experiment)
+    }
+
+    /// Refuses an option that would have no effect.
+    fn refuse_needless_options(&self) -> Result<(), Usage> {
+        let has_own_load = self.profile.is_some() || self.load.has("duration");
+        Usage::check(|names| {
+            let problem = if self.kind != Kind::Capacity && self.search != SearchOptions::default() {
+                format!(
+                    "{}, {}, --growth, --precision, --step and --limit are for a capacity search",
+                    names.from, names.to
+                )
+            } else if self.kind != Kind::Pipeline && self.pipeline != PipelineOptions::default() {
+                "--processors and --soak are for comparisons of the pipeline".to_owned()
+            } else if self.load.upgrade_to.is_some() && !self.load.faults.is_empty() {
+                format!("--upgrade-to cannot be combined with {}; a profile can have both", names.faults)
+            } else if self.question.headroom.is_some() && self.question.slo.is_empty() {
+                format!("--headroom needs an objective: give {}", names.slo)
+            } else if self.pipeline.soak.is_some() && has_own_load {
+                format!("--soak cannot be combined with {} or {}", names.profile, names.duration)
+            } else {
+                return None;
+            };
+            Some(problem)
+        })
+    }
+
+    /// Chooses the subjects and the profile, as the kind of run wants them.
+    fn draft(&mut self, remarks: Remarks<'_>) -> anyhow::Result<Draft> {
+        let is_for_queues =
+            self.kind == Kind::Queues || self.kind == Kind::Capacity && self.profile.is_none();
+        if is_for_queues && self.backends.is_empty() {
+            self.backends = self.servers.unusual_backends();
+        }
+        self.refuse_flags_of_other_kinds()?;
+        self.load.is_whole_load = self.is_whole_load();
+        let name = self.profile_name()?;
+        let mut profile = match self.kind {
+            Kind::Service => self.service.profile(self.profile.as_deref(), &self.load, remarks)?,
+            _ => self.load.profile(&name, remarks)?,
+        };
+        let backends = &self.backends;
+        let load = &self.load;
+        let named = self.profile.as_deref();
+        let durability = self.servers.durability;
+        Ok(match self.kind {
+            Kind::Queues => compare::queues(backends, &name, profile, load, durability)?,
+            Kind::Stores => compare::stores(backends, &name, profile, load, durability)?,
+            Kind::Functions => compare::functions(backends, profile, durability)?,
+            Kind::Profile => compare::file(&name, profile, durability)?,
+            Kind::Pipeline => self.pipeline.draft(backends, &name, profile, load, durability)?,
+            Kind::Service => self.service.draft(named, profile, &self.servers)?,
+            Kind::Capacity => {
+                capacity::leave_out_timeline(&mut profile, remarks);
+                // The objective is the search's, and nothing else is asked about the load.
+                let slo = std::mem::take(&mut self.question.slo);
+                self.search.draft(slo, backends, named, profile, load, durability)?
             }
-            Err(error) => Err(Usage::new(format!("{flags}: {error}")).into()),
+        })
+    }
+
+    fn refuse_flags_of_other_kinds(&self) -> Result<(), Usage> {
+        match self.kind {
+            Kind::Pipeline => compare::refuse_flags_of_queues(&self.load, "pipeline"),
+            Kind::Stores => compare::refuse_flags_of_queues(&self.load, "kv"),
+            Kind::Capacity => self.search.check(&self.question, &self.load, self.has_own_faults()),
+            Kind::Queues | Kind::Functions | Kind::Profile | Kind::Service => Ok(()),
         }
     }
 
-    /// That load before its profile is checked, and the flags that have changed it.
-    pub(super) fn unchecked(
-        &self,
-        options: &RunOptions,
-        swept: &[(&Key, Value)],
-    ) -> anyhow::Result<(Profile, Vec<SubjectRequest>, String)> {
-        let (mut profile, mut subjects) = (self.profile.clone(), self.subjects.clone());
-        let fixed = self.fixed.iter().map(|(key, value)| (key, value.clone()));
-        let swept = &Vec::from_iter(fixed.chain(swept.iter().cloned()));
-        let mut load = options.load.clone();
-        swept.iter().for_each(|(key, value)| load.take(key, value, &profile));
-        let flags = load.apply(&mut profile)?;
-        // The place of a named fault follows from the phases, and a swept key may then change that fault.
-        let (of_faults, others): (Vec<_>, Vec<_>) =
-            swept.iter().partition(|(key, _)| matches!(key.place, Place::List("fault", _)));
-        for (key, value) in others {
-            key.set(value, &mut profile, &mut subjects).map_err(Usage::new)?;
+    /// Whether the flags describe all of the load, so that some of them follow from the others.
+    fn is_whole_load(&self) -> bool {
+        if self.profile.is_some() || self.pipeline.soak.is_some() {
+            return false;
         }
-        if !options.faults.is_empty() {
-            profile.set_timeline(scenario::in_profile(&options.faults, &profile));
+        match self.kind {
+            Kind::Queues | Kind::Functions | Kind::Capacity => true,
+            // A swept rate keeps the full profile, whose phases the gates of existing scripts name.
+            Kind::Pipeline | Kind::Stores => self.load.has("rate"),
+            Kind::Profile | Kind::Service => false,
         }
-        if let Some(release) = &options.upgrade_to {
-            if profile.has_faults() {
-                // It speaks of the faults that the upgrade replaces.
-                profile.description = None;
-            }
-            profile.set_timeline(vec![scenario::upgrade(release, &profile)]);
-        }
-        for (key, value) in of_faults {
-            key.set(value, &mut profile, &mut subjects).map_err(Usage::new)?;
-        }
-        let baseline = self.gates.baseline.as_ref().map(Run::decode).unwrap_or_default();
-        if let Some(pacing) = baseline.pacing() {
-            profile.take_pacing_slack(pacing);
-        }
-        for subject in &mut subjects {
-            subject.omit_needless_ids(&self.profile, &profile, &baseline.subjects);
-        }
-        if let Some(caller) = &options.caller {
-            caller.apply(&mut profile)?;
-        }
-        if let Some(caller) = options.caller.as_ref().filter(|_| !flags.is_empty()) {
-            profile.name.clone_from(&caller.name);
-        }
-        let is_changed = !flags.is_empty() || !swept.is_empty();
-        if is_changed && swept.iter().all(|(key, _)| key.path != ["drain_deadline"]) {
-            question::allow_for_work(&mut profile);
-        }
-        question::allow_for_session(&mut profile, &subjects);
-        Ok((profile, subjects, flags))
     }
 
-    /// Fits subjects and profile to the flags that are no keys of a load.
-    fn fit(&mut self, options: &mut RunOptions, remarks: Remarks<'_>) -> anyhow::Result<()> {
-        if let Some(caller) = &options.caller {
-            caller.choose(self);
+    /// The profile that the user has named, or else the built-in one that suits the request.
+    fn profile_name(&self) -> Result<String, Usage> {
+        if let Some(name) = &self.profile {
+            return Ok(name.clone());
         }
-        question::check_flags(options, &self.gates, &self.task)?;
-        service::check_flags(options, &self.subjects)?;
-        curve::follow_profile(options, &self.task, &self.profile);
-        options.place.apply(&mut self.subjects, remarks)?;
-        systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);
-        let groups = options.load.shape.groups.unwrap_or(self.profile.workload.groups);
-        systems::fit_objective(&mut options.load.slo, &self.subjects, groups);
-        let brokers = self.subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
-        let has_faults =
-            !options.faults.is_empty() || options.upgrade_to.is_some() || options.has_own_faults();
-        let reason = standard::reason_for_long_trials(&self.gates, has_faults);
+        let has_objective = !self.question.slo.is_empty();
+        let has_test_store = systems::has_test_store(&self.backends);
+        let name = match self.kind {
+            Kind::Queues => match compare::default_profile(&self.load, has_objective)? {
+                // It saturates the queue, and a handler would never see most of that.
+                "standard" if self.has_handler() => "steady",
+                name => name,
+            },
+            Kind::Functions => {
+                // An objective needs a rate here too.
+                compare::default_profile(&self.load, has_objective)?;
+                // `standard` saturates its subject, which may be somebody's service.
+                if has_test_store { compare::TEST_STORE_PROFILE } else { "steady" }
+            }
+            Kind::Pipeline if self.pipeline.soak.is_some() => pipeline::SOAK_PROFILE,
+            Kind::Pipeline if self.load.has("rate") => "pipeline-steady",
+            Kind::Pipeline => "pipeline",
+            Kind::Stores if self.load.has("rate") => "kv-steady",
+            Kind::Stores => "kv",
+            Kind::Capacity if has_test_store => compare::TEST_STORE_PROFILE,
+            Kind::Capacity | Kind::Profile => "standard",
+            Kind::Service => service::DEFAULT_PROFILE_NAME,
+        };
+        Ok(name.to_owned())
+    }
+
+    /// The gates of the flags and of the profile. A search has a phase of its own, so the profile's gates do not apply to it.
+    fn read_gates(&self, draft: &Draft) -> anyhow::Result<Gates> {
+        if draft.task.is_rounds() {
+            let gates = self.gates.read(&draft.profile.gates)?;
+            checks::check_gates(&gates, &draft.profile, &draft.subjects)?;
+            return Ok(gates);
+        }
+        let gates = self.gates.read(&[])?;
+        let names: Vec<&str> = draft.subjects.iter().map(|subject| subject.name.as_str()).collect();
+        gates.check_names(&names, &["probe"]).map_err(|error| Usage::new(error.to_string()))?;
+        Ok(gates)
+    }
+
+    /// Fits the draft to the options that set no key of the load, and those options to the draft.
+    fn fit(&mut self, draft: &mut Draft, gates: &mut Gates, remarks: Remarks<'_>) -> anyhow::Result<()> {
+        let Draft { subjects, profile, task, .. } = draft;
+        if let Task::Capacity(search) = task {
+            capacity::say_how_read(&search.slo, remarks);
+        }
+        if let Some(caller) = &self.caller {
+            caller.keep_chosen(subjects, gates, profile);
+        }
+        self.refuse_what_a_sweep_cannot_honour()?;
+        service::check_flags(&self.load, self.servers.sources.via, subjects)?;
+        self.servers.apply(subjects, remarks)?;
+        systems::warn_of_bare_queues(profile, subjects, remarks);
+        let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
+        systems::fit_objective(&mut self.question.slo, subjects, groups);
+
         // A capacity search has phases of its own.
-        let reason = reason.filter(|_| matches!(self.task, Task::Rounds));
-        if let Some(remark) = standard::fit(&mut self.profile, brokers, options.budget, reason)? {
+        let mut reason_for_long_trials = None;
+        if task.is_rounds() {
+            self.question.follow_profile(profile, &self.load);
+            let has_faults =
+                !self.load.faults.is_empty() || self.load.upgrade_to.is_some() || self.has_own_faults();
+            reason_for_long_trials = standard::reason_for_long_trials(gates, has_faults);
+        }
+        let brokers = subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
+        if let Some(remark) =
+            standard::fit(profile, brokers, self.load.value("budget"), reason_for_long_trials)?
+        {
             remarks.say(&remark);
+        }
+
+        self.placement.check()?;
+        if !self.load.has("shards") {
+            machines::give_each_host_a_shard(&self.placement, profile)?;
         }
         Ok(())
     }
 
-    pub(super) fn resolve(
-        mut self,
-        mut fitted: RunOptions,
+    fn refuse_what_a_sweep_cannot_honour(&self) -> Result<(), Usage> {
+        if self.load.sweep.is_empty() {
+            return Ok(());
+        }
+        let has_auto_trials = self.load.get("trials").is_some_and(|trials| trials.text == AUTO);
+        Usage::check(|names| {
+            let other = if self.kind == Kind::Capacity {
+                "a capacity search: see `compare queues`".to_owned()
+            } else if has_auto_trials {
+                format!("{} auto: every point gets the same number of trials", names.trials)
+            } else if self.load.has("budget") {
+                format!("--budget: {} sets its length", names.trials)
+            } else if self.gates.baseline.is_some() {
+                format!("{}: compare one point with `report RUN/points/N --baseline`", names.baseline)
+            } else {
+                return None;
+            };
+            Some(format!("{} cannot be combined with {other}", names.sweep))
+        })
+    }
+
+    fn point_builder<'a>(
+        &'a self,
+        profile: &'a Profile,
+        subjects: &'a [SubjectRequest],
+        gates: &Gates,
+    ) -> PointBuilder<'a> {
+        PointBuilder {
+            profile,
+            subjects,
+            load: &self.load,
+            caller: self.caller.as_ref(),
+            baseline: gates.baseline.as_ref().map(Run::decode).unwrap_or_default(),
+            sources: &self.servers.sources,
+            may_have_addresses_in_pods: self.placement.may_have_addresses_in_pods(),
+        }
+    }
+
+    /// Checks the points together, and adds to each what is asked about it.
+    fn complete_points(
+        &self,
+        points: &mut [Point],
+        axes: &[Axis],
+        draft: &Draft,
         remarks: Remarks<'_>,
-    ) -> anyhow::Result<Experiment> {
-        self.fit(&mut fitted, remarks)?;
-        let options = &fitted;
-        placement::check_flags(options, &mut self.profile)?;
-        set::resolve(&mut self, options, remarks)?;
-        let base = self.load(options, &[])?;
-        if let Task::Capacity(search) = &mut self.task {
-            capacity::fit(search, &base.profile, remarks)?;
+    ) -> Result<(), Usage> {
+        let task = &draft.task;
+        machines::check_shards(&self.placement, points, task)?;
+        if task.is_rounds() {
+            faults::check_targets(points, &self.servers.sources)?;
         }
-        let addresses = placement::addresses(options, &base.subjects)?;
-        compare::check(options, &base.profile, &base.subjects, remarks)?;
-        let require = compare::required(&options.require, &base.subjects)?;
-        capacity::say_how_read(&options.load.slo, remarks);
-        // A clone would keep the whole trace in memory for as long as the run lasts.
-        let (profile, subjects) = (toml::Table::try_from(&base.profile)?.try_into()?, base.subjects.clone());
-        let (axes, mut points) = match options.sweep.is_empty() {
-            true => (Vec::new(), vec![base]),
-            false => sweep::plan(options, &self, &base, remarks)?,
+        if has_changing_rate(&draft.profile) && !has_changing_rate(&points[0].profile) {
+            let name = &draft.profile.name;
+            remarks.say(&format!("note: one constant rate replaces the changing rates of profile {name}"));
+        }
+        let questions = Questions {
+            options: &self.question,
+            task,
+            load: &self.load,
+            sources: &self.servers.sources,
+            is_main_job: self.is_main_job(),
         };
-        placement::check_shards(options, &points, &self.task)?;
-        if matches!(self.task, Task::Rounds) {
-            faults::check_targets(&points, &|server| compare::external_server(options, server).is_some())?;
-        }
-        let varies =
-            |it: &Profile| it.phases.iter().any(|it| !matches!(it.rate, None | Some(RateShape::Constant(_))));
-        if varies(&self.profile) && !varies(&points[0].profile) {
-            remarks.say(&format!(
-                "note: one constant rate replaces the changing rates of profile {}",
-                self.profile.name
-            ));
-        }
-        for point in &mut points {
-            let label = label(&axes, &point.values);
-            question::ask(options, &self.task, point, &label, remarks)?;
-            service::check_ids(point, &self.task)?;
-            if !options.placement.is_remote() {
+        for point in points {
+            let label = label(axes, &point.values);
+            questions.ask(point, &label, remarks)?;
+            service::check_ids(point, task)?;
+            if !self.placement.is_remote() {
                 platform::check_open_files(&point.profile, &point.subjects)?;
             }
         }
-        let trials = points[0].profile.trials;
-        let is_fixed = trials != Profile::AUTO_TRIALS && matches!(self.task, Task::Rounds);
-        for warning in self.gates.warnings(is_fixed.then_some(trials as usize)) {
-            remarks.warn(&warning);
+        Ok(())
+    }
+
+    /// Whether the command line compares queues or pipelines on this machine, under the default profile.
+    fn is_main_job(&self) -> bool {
+        let has_default_profile = self.profile.is_none() && self.pipeline.soak.is_none();
+        let is_local_command = self.caller.is_none() && !self.placement.is_remote();
+        matches!(self.kind, Kind::Queues | Kind::Pipeline) && has_default_profile && is_local_command
+    }
+
+    /// The files that the flags name: the profile, unless it is built in, and the baseline.
+    fn own_files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        if let Some(name) = &self.profile
+            && builtin::text(name).is_none()
+        {
+            files.push(PathBuf::from(name));
         }
-        // The command names the profile and the trials, which turns the curve off by default.
-        fitted.curve = Some(points[0].curve.is_some());
-        let options = &fitted;
-        let command = repeat::command(&self, options);
-        for point in &mut points {
-            point.command = command.clone() + &sweep::words(&axes, &point.values);
-        }
-        let swept = sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(","))));
-        let repeat = repeat::in_folder(&self, options);
-        let files = placement::files(options, &self.profile, &points);
-        let experiment = Experiment {
-            task: self.task,
-            gates: self.gates,
-            compared: self.compared,
-            subjects,
-            profile,
-            seed: options.seed,
-            sources: Sources { via: options.via, given: options.place.servers.clone() },
-            placement: None,
-            allow_programs: options.allow_programs,
-            metrics: options.metrics.clone(),
-            require,
-            out: options.out.clone(),
-            command: command + &swept,
-            name: options.name.clone(),
-            axes,
-            points,
-            repeat,
-            data_dir: options.place.data_dir.clone(),
-            isolation: Isolation::Processes,
-            notes: Vec::new(),
-            user_code: options.caller.as_ref().map(|caller| caller.user_code.clone()).unwrap_or_default(),
-            whereabouts: options.placement.whereabouts.clone(),
-        };
-        let placement = placement::read(options, &experiment, addresses, files)?;
-        Ok(Experiment { placement, ..experiment })
+        files.extend(self.gates.files());
+        files
+    }
+}
+
+fn has_changing_rate(profile: &Profile) -> bool {
+    profile.phases.iter().any(|phase| !matches!(phase.rate, None | Some(RateShape::Constant(_))))
+}
+
+fn warn_of_gates(gates: &Gates, profile: &Profile, task: &Task, remarks: Remarks<'_>) {
+    let has_fixed_trials = task.is_rounds() && profile.trials != Profile::AUTO_TRIALS;
+    let trials = if has_fixed_trials { Some(profile.trials as usize) } else { None };
+    for warning in gates.warnings(trials) {
+        remarks.warn(&warning);
     }
 }

@@ -30,8 +30,11 @@ pub(crate) struct Room {
 impl Space {
     /// The disk of the servers' data.
     pub(crate) fn data(folder: Option<&Path>) -> Self {
-        let default = || Storage::default_folder(&StartOptions::default().cache_dir);
-        Self::Disk { folder: folder.map_or_else(default, Path::to_owned), flag: "--data-dir" }
+        let folder = match folder {
+            Some(folder) => folder.to_owned(),
+            None => Storage::default_folder(&StartOptions::default().cache_dir),
+        };
+        Self::Disk { folder, flag: "--data-dir" }
     }
 
     /// The machine's memory, and each cgroup that limits the run.
@@ -83,7 +86,8 @@ pub(crate) fn rough_size(mut bytes: f64) -> String {
     for unit in ["KiB", "MiB", "GiB"] {
         bytes /= 1024.0;
         if bytes < 1000.0 {
-            return format!("{bytes:.0$} {unit}", usize::from(bytes < 10.0));
+            let decimals = usize::from(bytes < 10.0);
+            return format!("{bytes:.decimals$} {unit}");
         }
     }
     format!("{:.1} TiB", bytes / 1024.0)

@@ -81,8 +81,8 @@ impl Scenario {
             Self::KillProducer => (FaultKind::KillProducer, FaultTarget::All),
         };
         let mut fault = ScheduledFault::new(Span(at), FaultAction::Basic(kind));
-        fault.target = (!fault.hits_client()).then_some(target);
-        fault.duration = fault.has_duration().then_some(Span(length));
+        fault.target = if fault.hits_client() { None } else { Some(target) };
+        fault.duration = if fault.has_duration() { Some(Span(length)) } else { None };
         fault
     }
 }

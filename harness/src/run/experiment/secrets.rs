@@ -39,6 +39,16 @@ pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
     Ok(value)
 }
 
+/// Whether a command that gives the dotted `key` this value must not stand in a report.
+pub(super) fn is_secret(key: &str, value: &toml::Value) -> bool {
+    let given = serde_json::json!({ key: [value] });
+    let mut shown = given.clone();
+    hide(&mut shown);
+    // An image's digest and a fork's version follow an `@`, as the host does in an address with a password.
+    let may_have_at_sign = key.ends_with("image") || key.ends_with("version");
+    (shown != given && !may_have_at_sign) || sets_credential(key, value)
+}
+
 /// Whether `value` at the dotted `key` gives a service's messages a header that is a credential.
 pub(super) fn sets_credential(key: &str, value: &toml::Value) -> bool {
     match value.as_table() {
@@ -55,27 +65,38 @@ pub(crate) fn hide(settings: &mut Value) {
 /// A server's setting without the passwords that a command may hold, as in `PGPASSWORD=x` or `ftp://me:x@host`. It
 /// keeps all that a shell could run, because the user decides by this text whether to trust it.
 pub(crate) fn masked(setting: &str) -> String {
-    let mask = |piece: &str| {
-        let word = piece.trim_end_matches(ends_word);
-        let end = &piece[word.len()..];
-        let login =
-            word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
-        match (word.split_once('='), login) {
-            (Some((name, _)), _) if SECRET_WORDS.iter().any(|it| name.to_lowercase().contains(it)) => {
-                format!("{name}={HIDDEN}{end}")
-            }
-            (_, Some((scheme, host))) => format!("{scheme}://{HIDDEN}@{host}{end}"),
-            _ => piece.to_owned(),
-        }
-    };
     let mut shown = String::new();
     let mut start = 0;
     while start < setting.len() {
         let end = end_of_piece(setting, start);
-        shown.push_str(&mask(&setting[start..end]));
+        let piece = &setting[start..end];
+        let word = piece.trim_end_matches(ends_word);
+        shown.push_str(&masked_word(word));
+        shown.push_str(&piece[word.len()..]);
         start = end;
     }
     shown
+}
+
+/// A word of a shell's command is no URL that a parser would take: it may have a flag in front, variables, and a password with
+/// `/` or `#`. So all between `://` and the last `@` is hidden.
+fn masked_word(word: &str) -> String {
+    if let Some((name, _)) = word.split_once('=')
+        && names_secret(name)
+    {
+        format!("{name}={HIDDEN}")
+    } else if let Some((scheme, rest)) = word.split_once("://")
+        && let Some((_, host)) = rest.rsplit_once('@')
+    {
+        format!("{scheme}://{HIDDEN}@{host}")
+    } else {
+        word.to_owned()
+    }
+}
+
+fn names_secret(name: &str) -> bool {
+    let name = name.to_lowercase();
+    SECRET_WORDS.iter().any(|word| name.contains(word))
 }
 
 /// Where the word at `start` ends, with the character that ends it. A secret goes on through quotes and escapes.
@@ -86,10 +107,7 @@ fn end_of_piece(text: &str, start: usize) -> usize {
         let at = start + offset;
         match c {
             _ if at < skip_to => {}
-            '=' if !is_secret => {
-                let name = text[start..at].to_lowercase();
-                is_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
-            }
+            '=' if !is_secret => is_secret = names_secret(&text[start..at]),
             '\\' if is_secret && text[at + 1..].starts_with(' ') => skip_to = at + 2,
             '\'' | '"' if is_secret => skip_to = end_of_quotes(text, at, c).unwrap_or(at),
             _ if ends_word(c) => return at + c.len_utf8(),
@@ -102,30 +120,49 @@ fn end_of_piece(text: &str, start: usize) -> usize {
 /// The end of the text that the quote at `at` opens. `None` if it closes one, or if a shell would run a part of the text.
 fn end_of_quotes(text: &str, at: usize, quote: char) -> Option<usize> {
     let before = &text[..at];
-    let open = before.chars().fold(None, |open, c| match open {
-        None if c == '\'' || c == '"' => Some(c),
-        Some(opener) if opener == c => None,
-        same => same,
-    });
-    let closes = open == Some(quote) || before.matches(quote).count() % 2 == 1;
+    let open_quote = quote_left_open(before);
+    if open_quote == Some(quote) || before.matches(quote).count() % 2 == 1 {
+        return None;
+    }
     let (inside, _) = text[at + 1..].split_once(quote)?;
-    let is_literal = quote == '\'' && open.is_none();
-    let runs = !is_literal && (inside.contains("$(") || inside.contains('`'));
-    (!closes && !runs).then_some(at + inside.len() + 2)
+    let is_literal = quote == '\'' && open_quote.is_none();
+    if !is_literal && (inside.contains("$(") || inside.contains('`')) {
+        return None;
+    }
+    Some(at + inside.len() + 2)
+}
+
+/// The quote that `text` opens and does not close.
+fn quote_left_open(text: &str) -> Option<char> {
+    let mut open = None;
+    for character in text.chars() {
+        if open == Some(character) {
+            open = None;
+        } else if open.is_none() && matches!(character, '\'' | '"') {
+            open = Some(character);
+        }
+    }
+    open
 }
 
 fn ends_word(c: char) -> bool {
     c.is_whitespace() || ";&|`(<>".contains(c)
 }
 
+/// Masks the passwords in every text of a server's settings.
 fn mask_in(value: &mut Value) {
     match value {
-        Value::Object(entries) => entries.values_mut().for_each(mask_in),
+        Value::Object(entries) => {
+            for entry in entries.values_mut() {
+                mask_in(entry);
+            }
+        }
         Value::String(text) => *text = masked(text),
         _ => {}
     }
 }
 
+/// `is_secret` says that the key of `value` is that of a secret.
 fn hide_in(value: &mut Value, is_secret: bool) {
     match value {
         Value::Object(entries) => {
@@ -138,10 +175,14 @@ fn hide_in(value: &mut Value, is_secret: bool) {
                 if key == Deployment::SERVER_SETTINGS {
                     mask_in(value);
                 }
-                hide_in(value, SECRET_WORDS.iter().any(|word| key.contains(word)));
+                hide_in(value, names_secret(&key));
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| hide_in(item, is_secret)),
+        Value::Array(items) => {
+            for item in items {
+                hide_in(item, is_secret);
+            }
+        }
         Value::String(_) | Value::Number(_) if is_secret => *value = HIDDEN.into(),
         Value::String(text) if text.contains(['@', '?', '=']) => *text = External::at(text.as_str()).shown(),
         _ => {}
@@ -157,6 +198,12 @@ mod tests {
     #[test]
     fn a_command_is_shown_without_its_passwords() {
         assert_eq!(masked("PGPASSWORD='x';put %p ftp://me:x@a/%f"), "PGPASSWORD=***;put %p ftp://***@a/%f");
+    }
+
+    #[test]
+    fn a_log_in_is_hidden_also_in_a_word_that_is_no_valid_url() {
+        assert_eq!(masked("put ftp://me:a/b#c@host/%f"), "put ftp://***@host/%f");
+        assert_eq!(masked("put --to=ftp://me:x@$HOST/%f"), "put --to=ftp://***@$HOST/%f");
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server, Via};
 
-use super::{Remarks, Usage};
+use super::usage::{Remarks, Usage};
 use crate::cluster::ClusterConfig;
-use crate::subject::{Backend, Deployment, Replicas, SubjectRequest};
+use crate::subject::{Backend, BackendName, Deployment, Replicas, SubjectRequest};
 
 /// The environment variable that stands in for `--data-dir`.
 pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
@@ -21,6 +21,12 @@ pub(crate) struct Sources {
     pub(crate) given: Vec<(Server, External)>,
 }
 
+impl Default for Sources {
+    fn default() -> Self {
+        Self { via: Via::Auto, given: Vec::new() }
+    }
+}
+
 impl Sources {
     /// The running server that `--at` or the environment names, if any. Its settings are not under our control.
     pub(crate) fn external(&self, server: Server) -> Option<External> {
@@ -29,6 +35,18 @@ impl Sources {
             None if self.via == Via::Auto => External::from_env(server),
             None => None,
         }
+    }
+
+    pub(super) fn is_external(&self, server: Server) -> bool {
+        self.external(server).is_some()
+    }
+
+    /// Whether a server of the subject runs already, so that it may be in use by others.
+    pub(super) fn is_foreign(&self, subject: &SubjectRequest) -> bool {
+        subject.backend.server_kinds().iter().any(|server| self.is_external(*server))
+            || subject.backend.finds_own_server()
+            || has_own_address(subject)
+            || subject.children().iter().any(has_own_address)
     }
 
     /// The servers of these subjects that run already.
@@ -51,13 +69,19 @@ impl Sources {
     }
 }
 
+/// Whether the subject's key `at` names its server.
+pub(super) fn has_own_address(subject: &SubjectRequest) -> bool {
+    Deployment::of(subject).at.is_some()
+}
+
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Default)]
 pub(crate) struct ServerOptions {
-    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`.
+    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`. The front ends leave it as text, so that their errors cannot print a
+    /// password.
     pub(crate) at: Vec<String>,
-    /// The entries of `at` that name a kind of server. [`apply`](Self::apply) fills it.
-    pub(crate) servers: Vec<(Server, External)>,
+    /// [`apply`](Self::apply) adds the entries of `at` that name a kind of server.
+    pub(crate) sources: Sources,
     pub(crate) allow_harm: bool,
     pub(crate) durability: Option<Durability>,
     pub(crate) replicas: Option<u8>,
@@ -71,70 +95,95 @@ impl ServerOptions {
         given.rfind(|(name, _)| name.parse().ok() == Some(server)).map(|(_, address)| address.to_owned())
     }
 
-    /// Parses `--at` and `--replicas` into `servers` and the subjects. The front ends leave the addresses as text, so
-    /// that their errors cannot print a password.
+    /// Gives the subjects what `--at`, `--allow-harm` and `--replicas` say.
     pub(crate) fn apply(
         &mut self,
         subjects: &mut [SubjectRequest],
         remarks: Remarks<'_>,
     ) -> Result<(), Usage> {
+        self.read_addresses(subjects)?;
+        if self.allow_harm {
+            for subject in subjects.iter_mut() {
+                subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
+            }
+        }
+        match self.replicas {
+            Some(replicas) => set_replicas(subjects, replicas, remarks),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives each address of `--at` to the subject that it names, or else to its kind of server.
+    fn read_addresses(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
         for text in &mut self.at {
             let (name, address) = text.split_once('=').unwrap_or_default();
-            match subjects.iter_mut().find(|subject| subject.name == name && name.parse::<Server>().is_err())
+            if name.parse::<Server>().is_err()
+                && let Some(subject) = subjects.iter_mut().find(|subject| subject.name == name)
             {
-                Some(subject) => drop(subject.overrides.insert("at".to_owned(), address.into())),
-                None => {
-                    if let Ok(backend) = name.parse::<Backend>() {
-                        *text = format!("{backend}={address}");
-                    }
-                    self.servers
-                        .push(server_at(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?)
-                }
+                subject.overrides.insert("at".to_owned(), address.into());
+                continue;
             }
-        }
-        for subject in subjects.iter_mut().filter(|_| self.allow_harm) {
-            subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
-        }
-        let Some(replicas) = self.replicas else { return Ok(()) };
-        let has_nodes = |subject: &SubjectRequest| subject.backend.traits().replicas == Replicas::Nodes;
-        for cluster in subjects.iter_mut().filter(|subject| has_nodes(subject)) {
-            set_nodes(cluster, replicas, remarks);
-        }
-        if replicas == 1 {
-            // Only a store has more by default.
-            for store in
-                subjects.iter_mut().filter(|subject| subject.backend.traits().replicas == Replicas::Members)
-            {
-                store.overrides.entry("replicas").or_insert(1.into());
+            // A backend has further spellings, like `pg`.
+            if let Ok(backend) = name.parse::<Backend>() {
+                *text = format!("{backend}={address}");
             }
-            return Ok(());
-        }
-        if !subjects.iter().any(|subject| subject.backend.takes_replicas() || has_nodes(subject)) {
-            let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
-            let able = able.collect::<Vec<_>>().join(", ");
-            return Err(Usage::naming(|names| {
-                format!(
-                    "{}: no system of this run supports replicas; the stores and the queues {able} do",
-                    names.replicas
-                )
-            }));
-        }
-        for subject in subjects {
-            if subject.backend.takes_replicas() {
-                subject.overrides.entry("replicas").or_insert(replicas.into());
-            } else if !has_nodes(subject) {
-                remarks.warn(&format!("--replicas does not apply to {}", subject.name));
-            }
+            let server = server_at(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?;
+            self.sources.given.push(server);
         }
         Ok(())
     }
+
+    /// A backend for each server of `--at`. Empty if the usual backends use them all.
+    pub(super) fn unusual_backends(&self) -> Vec<BackendName> {
+        let mut backends: Vec<BackendName> = Vec::new();
+        for (name, _) in self.at.iter().filter_map(|text| text.split_once('=')) {
+            if let Ok(backend) = name.parse::<BackendName>()
+                && backends.iter().all(|earlier| earlier.name != backend.name)
+            {
+                backends.push(backend);
+            }
+        }
+        let are_usual = backends.iter().all(|named| Backend::COMPARED.contains(&named.backend));
+        if are_usual { Vec::new() } else { backends }
+    }
+}
+
+/// Gives so many replicas, members or nodes to each subject that can have them, unless its table sets their number.
+fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<'_>) -> Result<(), Usage> {
+    let can_have_more = subjects.iter().any(|subject| {
+        subject.backend.takes_replicas() || subject.backend.traits().replicas == Replicas::Nodes
+    });
+    if replicas > 1 && !can_have_more {
+        let able: Vec<_> =
+            Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name).collect();
+        return Err(Usage::naming(|names| {
+            format!(
+                "{}: no system of this run supports replicas; the stores and the queues {} do",
+                names.replicas,
+                able.join(", ")
+            )
+        }));
+    }
+    for subject in subjects {
+        let kind = subject.backend.traits().replicas;
+        if kind == Replicas::Nodes {
+            set_nodes(subject, replicas, remarks);
+        } else if replicas == 1 && kind != Replicas::Members {
+            // Only a store has more than one by default.
+        } else if subject.backend.takes_replicas() {
+            subject.overrides.entry("replicas").or_insert(replicas.into());
+        } else {
+            remarks.warn(&format!("--replicas does not apply to {}", subject.name));
+        }
+    }
+    Ok(())
 }
 
 /// Gives a cluster `count` nodes, unless its table sets their number.
 fn set_nodes(cluster: &mut SubjectRequest, count: u8, remarks: Remarks<'_>) {
     if cluster.overrides.contains_key("nodes") {
-        return remarks
-            .warn(&format!("--replicas does not apply to {}, whose table sets `nodes`", cluster.name));
+        remarks.warn(&format!("--replicas does not apply to {}, whose table sets `nodes`", cluster.name));
+        return;
     }
     cluster.overrides.insert("nodes".to_owned(), count.into());
     // A cluster with fewer nodes than its replication factor assigns no partitions.
@@ -145,8 +194,8 @@ fn set_nodes(cluster: &mut SubjectRequest, count: u8, remarks: Remarks<'_>) {
 
 /// The folder that the environment names, for a front end without the flag.
 pub(crate) fn data_dir_of_environment() -> Result<Option<PathBuf>, Usage> {
-    let folder = std::env::var(DATA_DIR_VARIABLE).ok().map(|text| data_dir(&text)).transpose();
-    folder.map_err(|reason| Usage::new(format!("{DATA_DIR_VARIABLE}: {reason}")))
+    let Ok(text) = std::env::var(DATA_DIR_VARIABLE) else { return Ok(None) };
+    data_dir(&text).map(Some).map_err(|reason| Usage::new(format!("{DATA_DIR_VARIABLE}: {reason}")))
 }
 
 /// Checks that servers can use the folder. The run creates it if it is missing.

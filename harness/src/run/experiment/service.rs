@@ -5,17 +5,23 @@ use std::time::Duration;
 
 use queuebench_queue::service::ALL_KEYS;
 use queuebench_testcontainers::{Server, Via};
+use toml::Value;
 
-use super::compare::{external_server, rounds};
-use super::options::{RunOptions, adjust, load_profile};
-use super::resolve::Draft;
-use super::{Point, Remarks, Task, Usage, quoted, secrets};
+use super::command_line::flag;
+use super::draft::Draft;
+use super::key_flags::SystemKind;
+use super::load::{LoadOptions, read_profile};
+use super::point::{Point, Task};
+use super::secrets;
+use super::servers::ServerOptions;
+use super::usage::{Remarks, Usage};
 use crate::profile::{MessageSource, Profile};
-use crate::subject::service::{Expectation, IdPlace, Then, show};
-use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::subject::service::{Expectation, IdPlace, ServiceConfig, Then, show};
+use crate::subject::{Backend, SubjectRequest};
 use crate::units::Span;
 
 const COMPARED: &str = "services";
+pub(super) const DEFAULT_PROFILE_NAME: &str = "load";
 
 /// The load without a profile. `--rate` replaces its rate.
 const ONE_PHASE: &str = r#"
@@ -31,10 +37,6 @@ duration = "1m"
 
 /// How long a run waits for a group that commits. Kafka Connect does so every 60 s.
 const NEXT_COMMIT: Duration = Duration::from_secs(75);
-
-/// The flags of a load that describe our own messages and consumers.
-const NOT_FOR_SERVICES: [&str; 7] =
-    ["payload", "work", "topics", "consumers", "concurrency", "prefetch", "partitions"];
 
 /// Each option but the message and the deadline sets the subject's key of the same name.
 #[derive(Debug, Default)]
@@ -55,42 +57,108 @@ pub(crate) struct ServiceOptions {
 }
 
 impl ServiceOptions {
-    fn keys(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let keys = [
-            ("to", Some(self.to.clone())),
-            ("field", self.field.clone()),
-            ("group", self.group.clone()),
-            ("dead_letters", self.dead_letters.clone()),
-            ("results", self.results.clone()),
-            ("results_key", self.results_key.clone()),
-            ("match", self.id_place.as_ref().map(IdPlace::to_string)),
-            ("timeout", self.timeout.map(|span| span.to_string())),
-        ];
-        keys.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    /// The profile `name`, or else one steady phase, with the service's messages.
+    pub(super) fn profile(
+        &self,
+        name: Option<&str>,
+        load: &LoadOptions,
+        remarks: Remarks<'_>,
+    ) -> anyhow::Result<Profile> {
+        let has_rate = load.has("rate") || load.swept_keys().contains(&"rate");
+        let mut profile = match name {
+            Some(name) => read_profile(name, remarks)?,
+            None if has_rate => Profile::parse(ONE_PHASE, DEFAULT_PROFILE_NAME)?,
+            None => {
+                return Err(Usage::new("load needs --rate, like 500/s, or a --profile with phases").into());
+            }
+        };
+        profile.set_message(self.message.clone());
+        load.apply_flags_of_run(&mut profile)?;
+        if let Some(deadline) = self.drain_deadline {
+            profile.drain_deadline = deadline;
+        } else if let Some(Span(timeout)) = self.timeout {
+            profile.drain_deadline.0 = profile.drain_deadline.0.max(timeout * 2);
+        }
+        profile.check()?;
+        Ok(profile)
     }
 
-    /// The keys that may have several values.
-    fn lists(&self) -> [(&'static str, Vec<String>); 2] {
-        [
-            ("then", self.then.iter().map(Then::to_string).collect()),
-            ("expect", self.expect.iter().map(Expectation::to_string).collect()),
-        ]
+    /// Loads the service. `name` is that of the profile, if the user has named it.
+    pub(super) fn draft(
+        &self,
+        name: Option<&str>,
+        mut profile: Profile,
+        servers: &ServerOptions,
+    ) -> Result<Draft, Usage> {
+        let subject = self.subject(&profile, servers)?;
+        if let Some(config) = subject.service() {
+            let commits = config.group.is_some() && config.terms().commits;
+            if commits && name.is_none() && self.drain_deadline.is_none() {
+                profile.drain_deadline.0 = profile.drain_deadline.0.max(NEXT_COMMIT);
+            }
+            if let Some((key, reason)) = config.problem(&profile) {
+                return Err(Usage::new(format!("--{} {reason}", flag_of_key(key))));
+            }
+        }
+        Ok(Draft::rounds(COMPARED, vec![subject], profile, self.command(name)))
+    }
+
+    fn subject(&self, profile: &Profile, servers: &ServerOptions) -> Result<SubjectRequest, Usage> {
+        let (server, backend) = broker(servers)?;
+        // The profile's table for the broker has the settings of its client.
+        let mut overrides = SubjectRequest::new(server.name(), profile, None).map_err(Usage::new)?.overrides;
+        overrides.insert("server".to_owned(), server.name().into());
+        for (key, value) in self.settings() {
+            overrides.insert(key.to_owned(), value);
+        }
+        Ok(SubjectRequest { name: self.subject_name(), backend, durability: servers.durability, overrides })
+    }
+
+    /// The subject's keys that the flags set, with their values.
+    fn settings(&self) -> Vec<(&'static str, Value)> {
+        let settings = [
+            ("to", Some(self.to.clone().into())),
+            ("field", self.field.clone().map(Value::from)),
+            ("group", self.group.clone().map(Value::from)),
+            ("dead_letters", self.dead_letters.clone().map(Value::from)),
+            ("results", self.results.clone().map(Value::from)),
+            ("results_key", self.results_key.clone().map(Value::from)),
+            ("match", self.id_place.as_ref().map(|place| place.to_string().into())),
+            ("timeout", self.timeout.map(|span| span.to_string().into())),
+            ("then", list(&self.then)),
+            ("expect", list(&self.expect)),
+            ("results_per_message", self.results_per_message.map(|count| count.get().into())),
+        ];
+        settings.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
     }
 
     fn command(&self, profile: Option<&str>) -> String {
-        let MessageSource { path, key, headers, fill_binary } = &self.message.masked(secrets::HIDDEN);
-        let mut flags: Vec<_> = self.keys().collect();
-        for (key, values) in self.lists() {
-            flags.extend(values.into_iter().map(|value| (key, value)));
+        let mut command = "load".to_owned();
+        for (key, value) in self.settings() {
+            let items = if let Value::Array(items) = value { items } else { vec![value] };
+            for item in items {
+                let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
+                command += &flag(&flag_of_key(key), &text);
+            }
         }
-        flags.extend(self.results_per_message.map(|count| ("results_per_message", count.to_string())));
-        flags.push(("message", path.display().to_string()));
-        flags.extend(key.iter().map(|key| ("key", key.clone())));
-        flags.extend(headers.iter().map(|(name, value)| ("header", format!("{name}={value}"))));
-        flags.extend(self.drain_deadline.map(|span| ("drain_deadline", span.to_string())));
-        flags.extend(profile.map(|name| ("profile", name.to_owned())));
-        let words = flags.iter().map(|(key, value)| format!(" {} {}", flag(key), quoted(value)));
-        format!("load{}{}", words.collect::<String>(), if *fill_binary { " --fill-binary" } else { "" })
+        let MessageSource { path, key, headers, fill_binary } = self.message.masked(secrets::HIDDEN);
+        command += &flag("message", &path.display().to_string());
+        if let Some(key) = key {
+            command += &flag("key", &key);
+        }
+        for (name, value) in headers {
+            command += &flag("header", &format!("{name}={value}"));
+        }
+        if let Some(deadline) = self.drain_deadline {
+            command += &flag("drain-deadline", &deadline.to_string());
+        }
+        if let Some(name) = profile {
+            command += &flag("profile", name);
+        }
+        if fill_binary {
+            command += " --fill-binary";
+        }
+        command
     }
 
     /// The group's name, or else the destination's, as far as a gate can spell it.
@@ -104,114 +172,59 @@ impl ServiceOptions {
     }
 }
 
-fn flag(key: &str) -> String {
-    match key {
-        "server" => "--at".to_owned(),
-        _ => format!("--{}", key.replace('_', "-")),
+/// `None` for an empty list, which sets no key.
+fn list(items: &[impl ToString]) -> Option<Value> {
+    if items.is_empty() {
+        return None;
     }
+    Some(Value::Array(items.iter().map(|item| item.to_string().into()).collect()))
 }
 
-pub(super) fn load(
-    service: &ServiceOptions,
-    profile_name: Option<&str>,
-    options: &RunOptions,
-    remarks: Remarks<'_>,
-) -> anyhow::Result<Draft> {
-    let mut profile = match profile_name {
-        Some(name) => load_profile(name, options, remarks)?,
-        None if options.load.rate.is_none() && !options.sweep.iter().any(|key| key.starts_with("rate=")) => {
-            return Err(Usage::new("load needs --rate, like 500/s, or a --profile with phases").into());
-        }
-        None => adjust(Profile::parse(ONE_PHASE, "load")?, options)?,
-    };
-    profile.set_message(service.message.clone());
-    profile.trials = options.trials.unwrap_or(profile.trials);
-    let longer_than_timeout =
-        profile.drain_deadline.0.max(service.timeout.map(|span| span.0 * 2).unwrap_or_default());
-    profile.drain_deadline = service.drain_deadline.unwrap_or(Span(longer_than_timeout));
-    profile.check()?;
-
-    let (server, backend) = broker(options)?;
-    // The profile's table for the broker has the settings of its client.
-    let mut overrides = SubjectRequest::new(server.name(), &profile, None).map_err(Usage::new)?.overrides;
-    overrides.insert("server".to_owned(), server.name().into());
-    overrides.extend(service.keys().map(|(key, value)| (key.to_owned(), value.into())));
-    for (key, values) in service.lists().into_iter().filter(|(_, values)| !values.is_empty()) {
-        overrides.insert(key.to_owned(), values.into());
-    }
-    if let Some(count) = service.results_per_message {
-        overrides.insert("results_per_message".to_owned(), count.get().into());
-    }
-    let subject = SubjectRequest {
-        name: service.subject_name(),
-        backend,
-        durability: options.place.durability,
-        overrides,
-    };
-    let commits = subject.service().is_some_and(|config| config.group.is_some() && config.terms().commits);
-    if commits && profile_name.is_none() && service.drain_deadline.is_none() {
-        profile.drain_deadline.0 = profile.drain_deadline.0.max(NEXT_COMMIT);
-    }
-    if let Some((key, reason)) = subject.service().and_then(|config| config.problem(&profile)) {
-        return Err(Usage::new(format!("{} {reason}", flag(key))).into());
-    }
-    rounds(COMPARED, vec![subject], profile, service.command(profile_name), options)
+/// The name of the flag that sets a service's key.
+fn flag_of_key(key: &str) -> String {
+    if key == "server" { "at".to_owned() } else { key.replace('_', "-") }
 }
 
 /// The one broker that `--at` names, or else the environment.
-fn broker(options: &RunOptions) -> Result<(Server, Backend), Usage> {
-    let is_named = |server: &Server| {
-        let mut names = options.place.at.iter().filter_map(|text| text.split_once('='));
-        match options.place.at.is_empty() {
-            true => external_server(options, *server).is_some(),
-            false => names
-                .any(|(name, _)| name.parse::<Backend>().is_ok_and(|named| named.name() == server.name())),
+fn broker(servers: &ServerOptions) -> Result<(Server, Backend), Usage> {
+    let named: Vec<Backend> =
+        servers.at.iter().filter_map(|text| text.split_once('=')?.0.parse().ok()).collect();
+    let mut brokers = Vec::new();
+    for server in Server::ALL {
+        let is_given = if servers.at.is_empty() {
+            servers.sources.is_external(server)
+        } else {
+            named.iter().any(|backend| backend.name() == server.name())
+        };
+        if is_given && let Some(backend) = Backend::service_on(server) {
+            brokers.push((server, backend));
         }
-    };
-    let mut brokers = Server::ALL
-        .into_iter()
-        .filter(is_named)
-        .filter_map(|server| Some((server, Backend::service_on(server)?)));
-    brokers.next().filter(|_| brokers.next().is_none()).ok_or_else(|| {
-        Usage::new(format!(
+    }
+    match brokers[..] {
+        [only] => Ok(only),
+        _ => Err(Usage::new(format!(
             "load needs one --at with the service's broker, like `--at kafka=127.0.0.1:9092`; it serves {}",
             Backend::brokers_of_services()
-        ))
-    })
+        ))),
+    }
 }
 
 /// Refuses the flags that have no meaning for a service.
-pub(super) fn check_flags(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+pub(super) fn check_flags(load: &LoadOptions, via: Via, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let Some(service) = subjects.iter().find(|subject| subject.backend.is_service()) else { return Ok(()) };
-    if let Some((flag, _)) = options.load.given().find(|(flag, _)| NOT_FOR_SERVICES.contains(flag)) {
-        return Err(Usage::new(format!(
-            "--{flag} has no effect: a service has its own messages, destination and consumers"
-        )));
+    if let Some(useless) = load.useless_for(SystemKind::Service) {
+        return Err(Usage::naming(|names| {
+            format!(
+                "{} has no effect: a service has its own messages, destination and consumers",
+                useless.name(names)
+            )
+        }));
     }
-    if options.via != Via::Auto {
+    if via != Via::Auto {
         return Err(Usage::new(format!(
             "--via starts a server, and {} is at one that runs already",
             service.name
         )));
-    }
-    Ok(())
-}
-
-/// A broker that the run started would have no service behind it.
-pub(super) fn check_brokers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
-    if options.placement.may_have_addresses_in_pods() {
-        return Ok(());
-    }
-    for subject in subjects.iter().filter(|subject| subject.backend.is_service()) {
-        let is_given = |server: &&Server| {
-            external_server(options, **server).is_some() || Deployment::of(subject).at.is_some()
-        };
-        if let Some(server) = subject.backend.server_kinds().iter().find(|server| !is_given(server)) {
-            let name = &subject.name;
-            return Err(Usage::new(format!(
-                "{name} needs the address of its broker: give `--at {server}=…`, or the key `at`"
-            )));
-        }
     }
     Ok(())
 }
@@ -240,36 +253,7 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
             "{count} messages would go to the {destination} `{}` of {}{each}.",
             config.to, config.server
         ));
-        if let Some(group) = &config.group {
-            lines.push(format!("The run would ask the broker how far `{group}` has come."));
-        }
-        for stage in config.stages() {
-            lines.push(format!(
-                "It would follow messages through `{}`, until `{}` has passed them.",
-                stage.name,
-                config.group_of(stage)
-            ));
-        }
-        if let Some(name) = config.dead_letters() {
-            lines.push(format!("A message that arrives in `{name}` would count as failed."));
-        }
-        if let Some((results, place)) = config.results.as_ref().zip(config.id_place.as_ref()) {
-            lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));
-            if config.terms().routes_results {
-                let key = config.results_key.as_deref().unwrap_or(ALL_KEYS);
-                lines.push(format!(
-                    "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`. A message that \
-                     only this binding fits would go neither to an alternate exchange nor back to its publisher."
-                ));
-            }
-        }
-        if !config.expect.is_empty() {
-            let all = Vec::from_iter(config.expect.iter().map(|one| format!("`{one}`")));
-            lines.push(format!("A result would count only by {}.", all.join(", ")));
-        }
-        if let Some(count) = config.results_per_message {
-            lines.push(format!("A message would be done at its result number {count}."));
-        }
+        lines.extend(what_is_watched(&config));
     }
     if has_more {
         lines.push(
@@ -278,5 +262,41 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
     }
     lines.push(format!("The first message, from {}:", messages.format));
     lines.extend(show(&messages.example()).into_iter().map(|line| format!("  {line}")));
+    lines
+}
+
+/// Sentences on how the run would learn that the service is done with a message.
+fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(group) = &config.group {
+        lines.push(format!("The run would ask the broker how far `{group}` has come."));
+    }
+    for stage in config.stages() {
+        lines.push(format!(
+            "It would follow messages through `{}`, until `{}` has passed them.",
+            stage.name,
+            config.group_of(stage)
+        ));
+    }
+    if let Some(name) = config.dead_letters() {
+        lines.push(format!("A message that arrives in `{name}` would count as failed."));
+    }
+    if let Some((results, place)) = config.results.as_ref().zip(config.id_place.as_ref()) {
+        lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));
+        if config.terms().routes_results {
+            let key = config.results_key.as_deref().unwrap_or(ALL_KEYS);
+            lines.push(format!(
+                    "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`. A message that \
+                     only this binding fits would go neither to an alternate exchange nor back to its publisher."
+                ));
+        }
+    }
+    if !config.expect.is_empty() {
+        let all = Vec::from_iter(config.expect.iter().map(|one| format!("`{one}`")));
+        lines.push(format!("A result would count only by {}.", all.join(", ")));
+    }
+    if let Some(count) = config.results_per_message {
+        lines.push(format!("A message would be done at its result number {count}."));
+    }
     lines
 }

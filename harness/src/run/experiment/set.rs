@@ -1,107 +1,108 @@
 //! `--set`: gives a key of the profile or of a subject one value, for the whole run.
 
 use queuebench_queue::with_causes;
-use toml::Value;
 
+use super::assignment::{Assignment, choose_reading};
+use super::builder::PointBuilder;
+use super::command_line::flag;
 use super::key::{Key, Place, split};
-use super::options::RunOptions;
-use super::resolve::Draft;
-use super::{Remarks, Usage, compare, quoted, sweep};
+use super::key_flags::{KEY_FLAGS, KeyFlag, Scope};
+use super::load::LoadOptions;
+use super::point::Point;
+use super::servers::ServerOptions;
+use super::usage::{Remarks, Usage};
+use crate::profile::Profile;
+use crate::subject::Deployment;
 
-/// Keys of the whole run that have a flag, which does more than set the key.
-const WITH_FLAG: [(&str, &str); 5] = [
-    ("name", "--name"),
-    ("trials", "--trials"),
-    ("budget", "--budget"),
-    ("gates", "--gate"),
-    ("shards", "--shards"),
-];
-
-/// The key and the value of `KEY=VALUE`.
-fn parts(text: &str) -> Result<(&str, &str), Usage> {
-    let (key, value) =
-        text.split_once('=').map(|(key, value)| (key.trim(), value.trim())).unwrap_or_default();
-    if key.is_empty() || value.is_empty() {
-        return Err(Usage::new("--set: want a key and its value, like kafka.linger_ms=0"));
+/// Checks the keys and values of `--set`. Returns them with the reading of each value that its key takes.
+pub(super) fn resolve(
+    builder: &PointBuilder<'_>,
+    servers: &ServerOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Vec<Assignment>> {
+    let assignments = &builder.load.set;
+    if assignments.is_empty() {
+        return Ok(Vec::new());
     }
-    if sweep::shows_secret(key, &[value]) {
-        return Err(Usage::new(format!("--set {key}: the report would show a secret; put it in a profile")));
+    // A key may mend what the flags alone would get wrong, as `stamp=header` does for `--payload 10B`.
+    let Point { profile, subjects, .. } = builder.build_unchecked(&[], &[])?;
+    let mut keys: Vec<Key> = Vec::new();
+    for assignment in assignments {
+        let key = assignment.find_key(&profile, &subjects)?;
+        if let Some(flag) = required_flag(&key) {
+            return Err(assignment.refuse(&format!("use --{flag}")).into());
+        }
+        refuse_other_setter(assignment, &key, builder.load, servers, &profile)?;
+        if keys.iter().any(|earlier| earlier.overlaps(&key)) {
+            return Err(assignment.refuse("another --set sets the same key").into());
+        }
+        remarks.say(&format!("setting {} to {}", key.full_names(&profile, &subjects), assignment.text));
+        keys.push(key);
     }
-    Ok((key, value))
+    let reading =
+        choose_reading(assignments, |reading| builder.check(&builder.build(reading, &[])?, Remarks::IGNORED));
+    reading.map_err(|error| explain(&error, builder))
 }
 
-/// Turns `--set rate=500/s` into `--rate 500/s`, so that the same profile and defaults follow from it.
-pub(super) fn take_flags(options: &mut RunOptions) -> Result<(), Usage> {
-    for text in std::mem::take(&mut options.set) {
-        let (key, value) = parts(&text)?;
-        let has_flag = |options: &RunOptions| options.load.given().any(|(flag, _)| flag == key);
-        if has_flag(options) {
-            return Err(Usage::new(format!(
-                "--set {key}: --{key} or another --set sets the same key; give only one"
-            )));
-        }
-        options.load.set_flag(key, value.trim_matches(['"', '\'']));
-        if !has_flag(options) {
-            options.set.push(text);
+/// The flag of a key of the whole run. Such a flag does more than set its key.
+fn required_flag(key: &Key) -> Option<&'static str> {
+    if key.place != Place::Profile {
+        return None;
+    }
+    match key.path[0].as_str() {
+        "name" => Some("name"),
+        "gates" => Some("gate"),
+        other => KeyFlag::in_scope(Scope::Run).find(|flag| flag.key == other).map(|flag| flag.key),
+    }
+}
+
+/// Blames the flags if they fail with and without the keys of `--set`, and otherwise those keys.
+fn explain(error: &anyhow::Error, builder: &PointBuilder<'_>) -> anyhow::Error {
+    let assignments = &builder.load.set;
+    if builder.build(assignments, &[]).is_err()
+        && let Err(without_keys) = builder.build(&[], &[])
+    {
+        return without_keys;
+    }
+    let words: String = assignments.iter().map(|assignment| flag("set", &assignment.word())).collect();
+    let has_list = assignments.iter().any(|it| split(&it.text, ',').len() > 1 || it.text.contains(".."));
+    let hint = if has_list { "; --sweep tries several values" } else { "" };
+    Usage::new(format!("with{words}: {}{hint}", with_causes(&**error))).into()
+}
+
+/// Refuses an assignment of `--set` or `--sweep` whose `key` a flag sets too, or must set.
+pub(super) fn refuse_other_setter(
+    assignment: &Assignment,
+    key: &Key,
+    load: &LoadOptions,
+    servers: &ServerOptions,
+    profile: &Profile,
+) -> Result<(), Usage> {
+    const CONFLICT: &str = "sets the same key; give only one of them";
+    if let Place::Subjects(_) = key.place {
+        return match key.path[0].as_str() {
+            "replicas" if servers.replicas.is_some() => Err(Usage::naming(|names| {
+                format!("{}: {} {CONFLICT}", assignment.name(names), names.replicas)
+            })),
+            "durability" if servers.durability.is_some() => {
+                Err(assignment.refuse(&format!("--durability {CONFLICT}")))
+            }
+            "at" | Deployment::ALLOW_HARM => {
+                Err(assignment.refuse("give each server a system in a profile instead"))
+            }
+            _ => Ok(()),
+        };
+    }
+    // `--payload` sets only the size.
+    if matches!(&key.path[..], [_, table, inner, ..] if table == "payload" && inner != "size") {
+        return Ok(());
+    }
+    for given in KEY_FLAGS.iter().filter_map(|flag| load.get(flag.key)) {
+        if given.find_key(profile, &[]).is_ok_and(|of_flag| of_flag.overlaps(key)) {
+            return Err(Usage::naming(|names| {
+                format!("{}: {} {CONFLICT}", assignment.name(names), given.name(names))
+            }));
         }
     }
     Ok(())
-}
-
-/// Finds each key, and checks its value. The draft then has them all.
-pub(super) fn resolve(draft: &mut Draft, options: &RunOptions, remarks: Remarks<'_>) -> anyhow::Result<()> {
-    if options.set.is_empty() {
-        return Ok(());
-    }
-    // A key may mend what the flags alone would get wrong, as `stamp=header` does for `--payload 10B`.
-    let (profile, subjects, _) = draft.unchecked(options, &[])?;
-    let without_keys = draft.load(options, &[]);
-    let mut texts = Vec::new();
-    for text in &options.set {
-        let (name, value) = parts(text)?;
-        let refuse = |reason: &str| Usage::new(format!("--set {name}: {reason}"));
-        let key = Key::find(name, &profile, &subjects).map_err(|reason| refuse(&reason))?;
-        if let Some((_, flag)) =
-            WITH_FLAG.iter().find(|(own, _)| key.place == Place::Profile && key.path[0] == *own)
-        {
-            return Err(refuse(&format!("use {flag}")).into());
-        }
-        Usage::check(|names| {
-            let reason = sweep::other_setter(&key, options, &profile, names)?;
-            Some(format!("--set {name}: {reason}"))
-        })?;
-        if draft.fixed.iter().any(|(known, _)| known.overlaps(&key)) {
-            return Err(refuse("another --set sets the same key").into());
-        }
-        remarks.say(&format!("setting {} to {value}", key.full_names(&profile, &subjects)));
-        draft.fixed.push((key, sweep::typed(value)));
-        texts.push(value);
-    }
-    let check = |draft: &Draft| {
-        let point = draft.load(options, &[])?;
-        compare::check(options, &point.profile, &point.subjects, Remarks(&|_| ()))
-    };
-    let Err(mut error) = check(draft) else { return Ok(()) };
-    // The shell takes quotes away, so `5` may be meant as a string.
-    for (index, text) in texts.iter().enumerate() {
-        let typed = std::mem::replace(&mut draft.fixed[index].1, Value::from(*text));
-        match check(draft) {
-            Ok(_) => return Ok(()),
-            // The text was read, so this error says what is wrong with it.
-            Err(as_text) if format!("{error:#}").contains("expected a string") => error = as_text,
-            Err(_) => {}
-        }
-        draft.fixed[index].1 = typed;
-    }
-    if draft.load(options, &[]).is_err() {
-        without_keys?;
-    }
-    let has_list = texts.iter().any(|text| split(text, ',').len() > 1 || text.contains(".."));
-    let hint = if has_list { "; --sweep tries several values" } else { "" };
-    Err(Usage::new(format!("with{}: {}{hint}", words(options, |_| true), with_causes(&*error))).into())
-}
-
-/// Those of the flags that `is_meant` chooses, for a command that repeats the run.
-pub(super) fn words(options: &RunOptions, is_meant: fn(&str) -> bool) -> String {
-    options.set.iter().filter(|text| is_meant(text)).map(|text| format!(" --set {}", quoted(text))).collect()
 }

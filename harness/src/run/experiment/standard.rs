@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use queuebench_model::TRIALS_MIN;
 
-use super::Gates;
+use super::gates::Gates;
 use crate::profile::{Profile, ProfileError};
 use crate::units::Span;
 
@@ -22,34 +22,39 @@ pub(super) fn fit(
     budget: Option<Span>,
     reason: Option<&str>,
 ) -> Result<Option<String>, ProfileError> {
-    let (standard, long) = (Profile::load("standard", |_| {})?, Profile::load("long", |_| {})?);
+    let standard = Profile::load("standard", |_| {})?;
+    let long = Profile::load("long", |_| {})?;
     if profile.name != standard.name || profile.phases != standard.phases || profile.has_faults() {
         return Ok(None);
     }
     // A server needs its warm-up however short the trials are.
-    if (TRIALS_MIN..Profile::AUTO_TRIALS as usize).contains(&(profile.trials as usize)) {
+    if profile.trials != Profile::AUTO_TRIALS && profile.trials as usize >= TRIALS_MIN {
         profile.warm_up.get_or_insert(Span(long.warm_up_limit()));
     }
     if budget.is_none() && profile.budget == standard.budget {
         let needed = BUDGET_PER_BROKER.saturating_mul(u32::try_from(brokers).unwrap_or(u32::MAX));
-        profile.budget = reason.map_or(Span(needed.clamp(standard.budget.0, long.budget.0)), |_| long.budget);
+        profile.budget =
+            if reason.is_some() { long.budget } else { Span(needed.clamp(standard.budget.0, long.budget.0)) };
     }
     let Some(reason) = reason else { return Ok(None) };
-    (profile.phases, profile.description) = (long.phases, long.description);
+    profile.phases = long.phases;
+    profile.description = long.description;
     Ok(Some(format!(
         "trials last {}, as in the profile long, because {reason}",
         Span(profile.planned_duration())
     )))
 }
 
+/// Why the short trials of `standard` would not do, as the end of a sentence.
 pub(super) fn reason_for_long_trials(gates: &Gates, has_faults: bool) -> Option<&'static str> {
-    match &gates.baseline {
-        _ if has_faults => Some("a fault and the recovery need time"),
+    if has_faults {
+        return Some("a fault and the recovery need time");
+    }
+    match gates.baseline.as_ref().map(queuebench_reports::run::Run::decode) {
         // Memory, CPU per message and the highest percentiles depend on the length.
-        Some(baseline) => queuebench_reports::run::Run::decode(baseline)
-            .has_long_default_trials()
-            .then_some("those of the baseline did"),
-        None => gates.gates.iter().any(|gate| gate.is_about_tail()).then_some("a gate is on a p99 or p99.9"),
+        Some(baseline) if baseline.has_long_default_trials() => Some("those of the baseline did"),
+        None if gates.gates.iter().any(|gate| gate.is_about_tail()) => Some("a gate is on a p99 or p99.9"),
+        _ => None,
     }
 }
 

@@ -2,132 +2,115 @@
 
 use queuebench_queue::with_causes;
 use queuebench_reports::sweep::{AXES_MAX, Axis, POINTS_MAX, combinations, label};
-use toml::Value;
 
+use super::assignment::{Assignment, Origin, choose_reading, read_value};
+use super::builder::PointBuilder;
 use super::key::{Key, Place, split};
-use super::options::RunOptions;
-use super::resolve::Draft;
-use super::{Names, Point, Remarks, Usage, compare, quoted, secrets};
+use super::point::Point;
+use super::secrets;
+use super::servers::ServerOptions;
+use super::set::refuse_other_setter;
+use super::usage::{Remarks, Usage};
 use crate::profile::Profile;
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::SubjectRequest;
 use crate::units::{Rate, Size, Span};
 
-/// The trials of each point where the profile says `auto`. A fixed number lets the sweep state its time.
-pub(super) const TRIALS: u32 = 5;
 /// The servers of all points run at once.
 const DEPLOYMENTS_MAX: usize = 4;
 /// Keys that describe the whole run.
 const OF_THE_RUN: [&str; 6] = ["name", "description", "trials", "budget", "warm_up", "gates"];
 
-/// The axes and points of the sweep that the options ask for. `base` is the load without it.
+/// The axes and points of the sweep. `set` has the keys of `--set`, and `base` is the load without the sweep.
 pub(super) fn plan(
-    options: &RunOptions,
-    request: &Draft,
+    builder: &PointBuilder<'_>,
+    servers: &ServerOptions,
+    set: &[Assignment],
     base: &Point,
     remarks: Remarks<'_>,
 ) -> Result<(Vec<Axis>, Vec<Point>), Usage> {
-    let Point { profile, subjects, .. } = base;
-    if options.sweep.len() > AXES_MAX {
+    let axes = read_axes(&builder.load.sweep)?;
+    let keys = find_keys(&axes, builder, servers, base)?;
+    let mut points = Vec::new();
+    for values in combinations(&axes) {
+        let point = build_point(builder, set, &axes, &values, remarks)
+            .map_err(|error| refuse_point(&axes, &values, &with_causes(&*error)))?;
+        check_among_others(&point, &points, base, &axes)?;
+        points.push(point);
+    }
+    check_deployments(&points, &base.subjects)?;
+    for (key, axis) in keys.iter().zip(&axes) {
+        for (index, subject) in base.subjects.iter().enumerate() {
+            if key.reaches_subject(index) {
+                continue;
+            }
+            for point in &mut points {
+                point.ignored_keys.push((subject.name.clone(), axis.key.clone()));
+            }
+        }
+        let full_names = key.full_names(&base.profile, &base.subjects);
+        remarks.say(&format!("sweeping {full_names} over {}", axis.values.join(", ")));
+    }
+    Ok((axes, points))
+}
+
+fn read_axes(sweeps: &[String]) -> Result<Vec<Axis>, Usage> {
+    if sweeps.len() > AXES_MAX {
         return Err(Usage::naming(|names| {
-            format!("{} is given {} times; want one or two keys", names.sweep, options.sweep.len())
+            format!("{} is given {} times; want one or two keys", names.sweep, sweeps.len())
         }));
     }
-    let axes = options.sweep.iter().map(|text| axis(text)).collect::<Result<Vec<_>, _>>()?;
+    let axes = sweeps.iter().map(|text| read_axis(text)).collect::<Result<Vec<_>, _>>()?;
     let count: usize = axes.iter().map(|axis| axis.values.len()).product();
     if count > POINTS_MAX {
         return Err(Usage::naming(|names| {
             format!("{} has {count} points; want at most {POINTS_MAX}", names.sweep)
         }));
     }
-    let mut keys: Vec<Key> = Vec::new();
-    for axis in &axes {
-        let refuse = |names: &Names, reason: &str| format!("{} {}: {reason}", names.sweep, axis.key);
-        let key = Key::find(&axis.key, profile, subjects)
-            .map_err(|reason| Usage::naming(|names| refuse(names, &reason)))?;
-        if keys.iter().any(|known| known.overlaps(&key)) {
-            return Err(Usage::naming(|names| {
-                refuse(names, &format!("the other {} sets the same key", names.sweep))
-            }));
-        }
-        if request.fixed.iter().any(|(known, _)| known.overlaps(&key)) {
-            return Err(Usage::naming(|names| {
-                refuse(names, "--set sets the same key; give only one of them")
-            }));
-        }
-        Usage::check(|names| Some(refuse(names, &obstacle(&key, options, profile, names)?)))?;
-        keys.push(key);
-    }
-    let mut points: Vec<Point> = Vec::new();
-    for values in combinations(&axes) {
-        let refuse = |reason: &str| {
-            Usage::naming(|names| format!("{} at {}: {reason}", names.sweep, label(&axes, &values)))
-        };
-        let point = point(&keys, &values, request, options, remarks).map_err(|reason| refuse(&reason))?;
-        let settings =
-            |point: &Point| point.subjects.iter().map(|it| it.overrides.clone()).collect::<Vec<_>>();
-        if let Some(same) =
-            points.iter().find(|it| it.profile == point.profile && settings(it) == settings(&point))
-        {
-            return Err(refuse(&format!("that is the same as {}", label(&axes, &same.values))));
-        }
-        let needs = |it: &Profile| [it.cuts(), it.degrades_links(), it.breaks_disks()];
-        if needs(&point.profile).into_iter().zip(needs(profile)).any(|(needed, given)| needed && !given) {
-            return Err(refuse(
-                "the servers are set up for the profile's faults, so the profile needs such a fault too",
-            ));
-        }
-        points.push(point);
-    }
-    for (at, subject) in subjects.iter().enumerate() {
-        if deployments(points.iter().map(|point| &point.subjects[at])) > DEPLOYMENTS_MAX {
-            return Err(Usage::naming(|names| {
-                format!(
-                    "{}: each value needs its own servers of {}, and all run at once; want at most {DEPLOYMENTS_MAX} values",
-                    names.sweep, subject.name
-                )
-            }));
-        }
-    }
-    for (key, axis) in keys.iter().zip(&axes) {
-        for (at, subject) in subjects.iter().enumerate() {
-            if matches!(&key.place, Place::Subjects(reached) if !reached.contains(&at)) {
-                points
-                    .iter_mut()
-                    .for_each(|point| point.ignored_keys.push((subject.name.clone(), axis.key.clone())));
-            }
-        }
-        remarks.say(&format!(
-            "sweeping {} over {}",
-            key.full_names(profile, subjects),
-            axis.values.join(", ")
-        ));
-    }
-    Ok((axes, points))
+    Ok(axes)
 }
 
-/// How many sets of servers these variants of one subject need.
-pub(super) fn deployments<'s>(variants: impl Iterator<Item = &'s SubjectRequest>) -> usize {
-    let all: Vec<_> = variants
-        .filter(|it| !it.backend.server_kinds().is_empty())
-        .map(SubjectRequest::deployments)
-        .collect();
-    (0..all.len()).filter(|at| !all[..*at].contains(&all[*at])).count()
+/// Reads `KEY=A,B`. Quantities are sorted, so that a line never turns back.
+fn read_axis(text: &str) -> Result<Axis, Usage> {
+    let (key, list) = text.split_once('=').unwrap_or((text, ""));
+    let key = key.trim();
+    let mut values = Vec::new();
+    for entry in split(list, ',') {
+        values.extend(expand_range(entry)?);
+    }
+    check_axis(key, &values)?;
+    if values.iter().all(|text| quantity(text).is_some()) {
+        values.sort_by(|a, b| quantity(a).unwrap_or_default().total_cmp(&quantity(b).unwrap_or_default()));
+    }
+    let numbers = values.iter().map(|text| quantity(text)).collect();
+    Ok(Axis { key: key.to_owned(), numbers, values })
 }
 
-/// The flags that sweep each axis over these values.
-pub(super) fn words(axes: &[Axis], values: &[String]) -> String {
-    axes.iter()
-        .zip(values)
-        .map(|(axis, it)| format!(" --sweep {}", quoted(&format!("{}={it}", axis.key))))
-        .collect()
+fn check_axis(key: &str, values: &[String]) -> Result<(), Usage> {
+    if key.is_empty() || key != "seed" && values.iter().any(String::is_empty) {
+        return Err(Usage::naming(|names| {
+            format!("{}: want a key and its values, like consumers=1,2,4", names.sweep)
+        }));
+    }
+    let reason = if key == "seed" {
+        "all points share the run's seed; see --seed"
+    } else if values.iter().any(|text| secrets::sets_credential(key, &read_value(text))) {
+        "the report would show a credential; make a run for each value"
+    } else if values.iter().any(|text| secrets::is_secret(key, &read_value(text))) {
+        "the report would show a secret; give each value a system in a profile"
+    } else {
+        return Ok(());
+    };
+    Err(Usage::naming(|names| format!("{} {key}: {reason}", names.sweep)))
 }
 
 /// The values that `1..8` stands for, both ends included. Any other text stands for itself.
-fn range(text: &str) -> Result<Vec<String>, Usage> {
-    let ends = text.split_once("..").map(|(from, to)| (from.trim(), to.trim_start_matches('=').trim()));
-    let Some((from, to)) = ends.filter(|(from, to)| number(from).and(number(to)).is_some()) else {
+fn expand_range(text: &str) -> Result<Vec<String>, Usage> {
+    let Some((from, to)) = text.split_once("..") else { return Ok(vec![text.to_owned()]) };
+    let from = from.trim();
+    let to = to.trim_start_matches('=').trim();
+    if quantity(from).is_none() || quantity(to).is_none() {
         return Ok(vec![text.to_owned()]);
-    };
+    }
     match (from.parse::<usize>(), to.parse::<usize>()) {
         (Ok(from), Ok(to)) if from.abs_diff(to) < POINTS_MAX => {
             Ok((from.min(to)..=from.max(to)).map(|value| value.to_string()).collect())
@@ -141,131 +124,128 @@ fn range(text: &str) -> Result<Vec<String>, Usage> {
     }
 }
 
-/// Reads `KEY=A,B`. Quantities are sorted, so that a line never turns back.
-fn axis(text: &str) -> Result<Axis, Usage> {
-    let (key, values) = text.split_once('=').unwrap_or((text, ""));
-    let values = split(values, ',').into_iter().map(range).collect::<Result<Vec<_>, _>>()?.concat();
-    let (key, mut values) = (key.trim(), Vec::from_iter(values.iter().map(String::as_str)));
-    if key == "seed" {
-        return Err(Usage::naming(|names| {
-            format!("{} seed: all points share the run's seed; see --seed", names.sweep)
-        }));
-    }
-    if key.is_empty() || values.contains(&"") {
-        return Err(Usage::naming(|names| {
-            format!("{}: want a key and its values, like consumers=1,2,4", names.sweep)
-        }));
-    }
-    if values.iter().any(|text| secrets::sets_credential(key, &typed(text))) {
-        return Err(Usage::naming(|names| {
-            format!("{} {key}: the report would show a credential; make a run for each value", names.sweep)
-        }));
-    }
-    if shows_secret(key, &values) {
-        return Err(Usage::naming(|names| {
-            format!(
-                "{} {key}: the report would show a secret; give each value a system in a profile",
-                names.sweep
-            )
-        }));
-    }
-    if values.iter().all(|text| number(text).is_some()) {
-        values.sort_by(|a, b| number(a).unwrap_or_default().total_cmp(&number(b).unwrap_or_default()));
-    }
-    Ok(Axis {
-        key: key.to_owned(),
-        numbers: values.iter().map(|text| number(text)).collect(),
-        values: values.into_iter().map(str::to_owned).collect(),
-    })
-}
-
-/// Whether a command with these values of a key must not stand in a report.
-pub(super) fn shows_secret(key: &str, values: &[&str]) -> bool {
-    let given = serde_json::json!({ key: values.iter().map(|text| typed(text)).collect::<Vec<_>>() });
-    let mut shown = given.clone();
-    secrets::hide(&mut shown);
-    // An image's digest and a fork's version follow an `@`, as the host does in an address with a password.
-    shown != given && !key.ends_with("image") && !key.ends_with("version")
-        || values.iter().any(|text| secrets::sets_credential(key, &typed(text)))
-}
-
+/// The place of a value on its axis, if it is a number, a share, a duration, a rate or a size.
 #[expect(clippy::cast_precision_loss, reason = "a place on an axis")]
-fn number(text: &str) -> Option<f64> {
+fn quantity(text: &str) -> Option<f64> {
     let text = text.trim_matches(['"', '\'']);
-    let percent = || Some(text.strip_suffix('%')?.trim().parse::<f64>().ok()? / 100.0);
-    let span = || Some(text.parse::<Span>().ok()?.0.as_secs_f64());
-    let rate = || Some(text.parse::<Rate>().ok()?.get());
-    let size = || Some(text.parse::<Size>().ok()?.0 as f64);
-    text.parse().ok().or_else(percent).or_else(span).or_else(rate).or_else(size).filter(|it| it.is_finite())
+    let number = if let Ok(number) = text.parse::<f64>() {
+        number
+    } else if let Some(percent) = text.strip_suffix('%') {
+        percent.trim().parse::<f64>().ok()? / 100.0
+    } else if let Ok(Span(span)) = text.parse() {
+        span.as_secs_f64()
+    } else if let Ok(rate) = text.parse::<Rate>() {
+        rate.get()
+    } else {
+        text.parse::<Size>().ok()?.0 as f64
+    };
+    number.is_finite().then_some(number)
 }
 
-/// A value as TOML reads it, or else as a string.
-pub(super) fn typed(text: &str) -> Value {
-    text.parse().unwrap_or_else(|_| text.into())
-}
-
-/// Why this key cannot be swept in this run.
-fn obstacle(key: &Key, options: &RunOptions, profile: &Profile, names: &Names) -> Option<String> {
-    match (&key.place, key.path[0].as_str()) {
-        (Place::Profile, name) if OF_THE_RUN.contains(&name) => {
-            Some(format!("all points share the run's {name}"))
+/// Finds the key of each axis, and refuses one that cannot be swept in this run.
+fn find_keys(
+    axes: &[Axis],
+    builder: &PointBuilder<'_>,
+    servers: &ServerOptions,
+    base: &Point,
+) -> Result<Vec<Key>, Usage> {
+    let Point { profile, subjects, .. } = base;
+    let keys_of_set: Vec<Key> = builder
+        .load
+        .set
+        .iter()
+        .filter_map(|assignment| assignment.find_key(profile, subjects).ok())
+        .collect();
+    let mut keys: Vec<Key> = Vec::new();
+    for axis in axes {
+        // Its first value stands for all.
+        let assignment = Assignment::from_text(&axis.key, &axis.values[0], Origin::Sweep);
+        let key = assignment.find_key(profile, subjects)?;
+        if keys.iter().any(|earlier| earlier.overlaps(&key)) {
+            return Err(Usage::naming(|names| {
+                format!("{}: the other {} sets the same key", assignment.name(names), names.sweep)
+            }));
         }
-        (Place::List("phase", _), "name" | "measured") => {
-            Some("all points must measure the same phases".to_owned())
+        if keys_of_set.iter().any(|of_set| of_set.overlaps(&key)) {
+            return Err(assignment.refuse("--set sets the same key; give only one of them"));
         }
-        _ => other_setter(key, options, profile, names),
+        match (&key.place, key.path[0].as_str()) {
+            (Place::Profile, name) if OF_THE_RUN.contains(&name) => {
+                return Err(assignment.refuse(&format!("all points share the run's {name}")));
+            }
+            (Place::List("phase", _), "name" | "measured") => {
+                return Err(assignment.refuse("all points must measure the same phases"));
+            }
+            _ => refuse_other_setter(&assignment, &key, builder.load, servers, profile)?,
+        }
+        keys.push(key);
     }
+    Ok(keys)
 }
 
-/// Names what else sets this key, or must.
-pub(super) fn other_setter(
-    key: &Key,
-    options: &RunOptions,
-    profile: &Profile,
-    names: &Names,
-) -> Option<String> {
-    let flag = match (&key.place, key.path[0].as_str()) {
-        (Place::Profile, "shards") if options.shards.is_some() => "shards",
-        (Place::Subjects(_), "replicas") if options.place.replicas.is_some() => "replicas",
-        (Place::Subjects(_), "durability") if options.place.durability.is_some() => "durability",
-        (Place::Subjects(_), "at" | Deployment::ALLOW_HARM) => {
-            return Some("give each server a system in a profile instead".to_owned());
-        }
-        // `--payload` sets only the size.
-        _ if key.path.get(1).is_some_and(|it| it == "payload")
-            && key.path.get(2).is_some_and(|it| it != "size") =>
-        {
-            return None;
-        }
-        _ => options
-            .load
-            .given()
-            .map(|(flag, _)| flag)
-            .find(|flag| Key::find(flag, profile, &[]).is_ok_and(|it| it.overlaps(key)))?,
-    };
-    Some(format!("{} sets the same key; give only one of them", names.of_load(flag)))
-}
-
-fn point(
-    keys: &[Key],
+/// The point at which each axis has its entry of `values`.
+fn build_point(
+    builder: &PointBuilder<'_>,
+    set: &[Assignment],
+    axes: &[Axis],
     values: &[String],
-    request: &Draft,
-    options: &RunOptions,
     remarks: Remarks<'_>,
-) -> Result<Point, String> {
-    let checked = |as_text: [bool; AXES_MAX]| {
-        let typed = values
-            .iter()
-            .zip(as_text)
-            .map(|(text, as_text)| if as_text { text.as_str().into() } else { typed(text) });
-        let swept: Vec<_> = keys.iter().zip(typed).collect();
-        let Point { profile, subjects, .. } = request.load(options, &swept)?;
-        compare::check(options, &profile, &subjects, remarks)?;
-        // The checked profile holds its whole trace in memory.
-        anyhow::Ok(Point { values: values.to_vec(), ..request.load(options, &swept)? })
-    };
-    // The shell takes quotes away, so `5` may be meant as a string.
-    let mut others = [[true, false], [false, true], [true, true]].into_iter();
-    checked([false; AXES_MAX])
-        .or_else(|error| others.find_map(|as_text| checked(as_text).ok()).ok_or_else(|| with_causes(&*error)))
+) -> anyhow::Result<Point> {
+    let mut swept = Vec::new();
+    for (axis, text) in axes.iter().zip(values) {
+        swept.push(Assignment::from_text(&axis.key, text, Origin::Sweep));
+    }
+    let swept = choose_reading(&swept, |reading| builder.check(&builder.build(set, reading)?, remarks))?;
+    // It is built anew, because a profile that was checked holds its whole trace in memory.
+    Ok(Point { values: values.to_vec(), ..builder.build(set, &swept)? })
+}
+
+/// Refuses a point that equals an `earlier` one, or whose faults need servers that were set up for them.
+fn check_among_others(point: &Point, earlier: &[Point], base: &Point, axes: &[Axis]) -> Result<(), Usage> {
+    if let Some(same) = earlier.iter().find(|other| has_same_load(other, point)) {
+        let reason = format!("that is the same as {}", label(axes, &same.values));
+        return Err(refuse_point(axes, &point.values, &reason));
+    }
+    let needs: [fn(&Profile) -> bool; 3] = [Profile::cuts, Profile::degrades_links, Profile::breaks_disks];
+    if needs.iter().any(|need| need(&point.profile) && !need(&base.profile)) {
+        let reason = "the servers are set up for the profile's faults, so the profile needs such a fault too";
+        return Err(refuse_point(axes, &point.values, reason));
+    }
+    Ok(())
+}
+
+fn has_same_load(one: &Point, other: &Point) -> bool {
+    one.profile == other.profile
+        && one.subjects.iter().zip(&other.subjects).all(|(one, other)| one.overrides == other.overrides)
+}
+
+fn refuse_point(axes: &[Axis], values: &[String], reason: &str) -> Usage {
+    Usage::naming(|names| format!("{} at {}: {reason}", names.sweep, label(axes, values)))
+}
+
+fn check_deployments(points: &[Point], subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    for (index, subject) in subjects.iter().enumerate() {
+        if count_deployments(points, index) > DEPLOYMENTS_MAX {
+            return Err(Usage::naming(|names| {
+                format!(
+                    "{}: each value needs its own servers of {}, and all run at once; want at most {DEPLOYMENTS_MAX} values",
+                    names.sweep, subject.name
+                )
+            }));
+        }
+    }
+    Ok(())
+}
+
+/// How many sets of servers the subject at `index` needs for all these points.
+pub(super) fn count_deployments(points: &[Point], index: usize) -> usize {
+    let mut distinct = Vec::new();
+    for point in points {
+        let subject = &point.subjects[index];
+        let deployments = subject.deployments();
+        if !subject.backend.server_kinds().is_empty() && !distinct.contains(&deployments) {
+            distinct.push(deployments);
+        }
+    }
+    distinct.len()
 }

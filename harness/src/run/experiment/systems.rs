@@ -1,13 +1,13 @@
 //! Fits the flags and profiles of a run to the subjects that are no queues: pipelines, stores and clusters.
 
+use queuebench_queue::Durability;
 use queuebench_reports::gate::Slo;
 
-use super::load::LoadOptions;
-use super::{Remarks, Usage};
+use super::usage::{Remarks, Usage};
 use crate::cluster::ClusterOperation;
 use crate::profile::Profile;
 use crate::store::StoreOperation;
-use crate::subject::{Backend, SubjectRequest};
+use crate::subject::{Backend, BackendName, Family, SubjectRequest};
 
 fn is_queue(subject: &SubjectRequest) -> bool {
     let traits = subject.backend.traits();
@@ -15,14 +15,12 @@ fn is_queue(subject: &SubjectRequest) -> bool {
 }
 
 /// The backends for a profile that names no subjects. Its users and its operations tell what it is for.
-pub(super) fn default_backends(profile: &Profile) -> Vec<Backend> {
-    let operations = || profile.phases.iter().filter_map(|phase| phase.operation.as_deref());
-    let needs_cluster = |name| {
-        ClusterOperation::of_phase(Some(name)).is_ok() && StoreOperation::of_phase(Some(name)).is_err()
-    };
-    if operations().any(needs_cluster) {
+fn default_backends(profile: &Profile) -> Vec<Backend> {
+    let operations: Vec<&str> =
+        profile.phases.iter().filter_map(|phase| phase.operation.as_deref()).collect();
+    if operations.iter().any(|name| is_only_for_clusters(name)) {
         vec![Backend::Cluster]
-    } else if operations().next().is_some() {
+    } else if !operations.is_empty() {
         Backend::STORES.into()
     } else if profile.users.is_empty() {
         Backend::COMPARED.into()
@@ -31,17 +29,41 @@ pub(super) fn default_backends(profile: &Profile) -> Vec<Backend> {
     }
 }
 
+fn is_only_for_clusters(operation: &str) -> bool {
+    ClusterOperation::of_phase(Some(operation)).is_ok() && StoreOperation::of_phase(Some(operation)).is_err()
+}
+
+/// The subjects that a profile names, or the default subjects if it names none.
+pub(crate) fn subjects_of(
+    profile: &Profile,
+    durability: Option<Durability>,
+) -> Result<Vec<SubjectRequest>, Usage> {
+    let names: Vec<String> = if profile.subjects.is_empty() {
+        default_backends(profile).iter().map(|backend| backend.name().to_owned()).collect()
+    } else {
+        profile.subjects.keys().cloned().collect()
+    };
+    names.iter().map(|name| SubjectRequest::new(name, profile, durability).map_err(Usage::new)).collect()
+}
+
+/// Whether one of them is the store of a load test.
+pub(super) fn has_test_store(backends: &[BackendName]) -> bool {
+    backends.iter().any(|named| named.backend.family() == Family::TestStore)
+}
+
 /// The names of the profile's subjects, if it is a profile of the pipeline, the stores or the cluster.
 pub(super) fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
-    let subjects = super::checks::subjects_of(profile, None).ok()?;
-    (!subjects.iter().any(is_queue)).then(|| subjects.into_iter().map(|subject| subject.name).collect())
+    let subjects = subjects_of(profile, None).ok()?;
+    if subjects.iter().any(is_queue) {
+        return None;
+    }
+    Some(subjects.into_iter().map(|subject| subject.name).collect())
 }
 
 /// Warns if a profile of the pipeline is about to measure only queues, whose figures say nothing about it.
 pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest], remarks: Remarks<'_>) {
-    if let Some(own) =
-        own_subjects(profile).filter(|_| subjects.iter().all(is_queue) && profile.users.is_empty())
-    {
+    let has_only_queues = subjects.iter().all(is_queue) && profile.users.is_empty();
+    if has_only_queues && let Some(own) = own_subjects(profile) {
         remarks.warn(&format!(
             "profile {} is for {}, but this run measures bare queues",
             profile.name,
@@ -50,34 +72,11 @@ pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest]
     }
 }
 
-/// The profile of `compare SYSTEM`: the named one, the system's steady one for `--rate`, or else its full one.
-///
-/// A swept rate keeps the full profile, whose phases the gates of existing scripts name.
-pub(super) fn choose_profile(
-    system: &str,
-    named: Option<&str>,
-    load: &mut LoadOptions,
-) -> Result<String, Usage> {
-    if let Some((flag, _)) = load.given().find(|(flag, _)| !["rate", "payload", "duration"].contains(flag)) {
-        return Err(Usage::naming(|names| {
-            format!(
-                "{} is for queues; the load of `compare {system}` has {}, {} and {}",
-                names.of_load(flag),
-                names.rate,
-                names.payload,
-                names.duration
-            )
-        }));
-    }
-    load.is_whole_load = named.is_none() && load.rate.is_some();
-    Ok(if load.is_whole_load { format!("{system}-steady") } else { named.unwrap_or(system).to_owned() })
-}
-
 /// Names the response time for `p99` if nobody consumes. Beside a queue, each subject gets the meaning that it has.
 pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest], groups: u16) {
-    if groups == 0
-        || !subjects.is_empty() && subjects.iter().all(|subject| !subject.backend.traits().has_consumers)
-    {
+    let has_no_consumers =
+        !subjects.is_empty() && subjects.iter().all(|subject| !subject.backend.traits().has_consumers);
+    if groups == 0 || has_no_consumers {
         for slo in objective {
             *slo = slo.for_operations();
         }

@@ -1,6 +1,7 @@
-//! A mistake in what the user asked for. The command line names a setting by its flag, and a load test by its method.
+//! What the user is told about a request: its mistakes, and how it was read. The command line names a setting by its flag, and a
+//! load test by its method.
 
-/// What one of the two calls each setting that both have.
+/// What the command line, or a load test, calls each setting that both have.
 pub(crate) struct Names {
     pub(crate) backends: &'static str,
     pub(crate) profile: &'static str,
@@ -18,20 +19,6 @@ pub(crate) struct Names {
     pub(crate) hold: &'static str,
     pub(crate) from: &'static str,
     pub(crate) to: &'static str,
-}
-
-impl Names {
-    /// A setting of the load, by its key. A load test gives those without a method as flags.
-    pub(crate) fn of_load(&self, key: &str) -> String {
-        match key {
-            "rate" => self.rate.to_owned(),
-            "duration" => self.duration.to_owned(),
-            "payload" => self.payload.to_owned(),
-            "consumers" => self.consumers.to_owned(),
-            "replicas" => self.replicas.to_owned(),
-            other => format!("--{other}"),
-        }
-    }
 }
 
 const FLAGS: Names = Names {
@@ -72,6 +59,7 @@ const METHODS: Names = Names {
     to: ".capacity(_, to)",
 };
 
+/// A mistake in what the user asked for, in the words of each front end.
 #[derive(Debug, thiserror::Error)]
 #[error("{for_command}")]
 pub(crate) struct Usage {
@@ -86,6 +74,7 @@ impl Usage {
         Self { for_command: message.clone(), for_library: message }
     }
 
+    /// A message that names settings. `message` is called once for each front end.
     pub(crate) fn naming(message: impl Fn(&Names) -> String) -> Self {
         Self { for_command: message(&FLAGS), for_library: message(&METHODS) }
     }
@@ -96,5 +85,22 @@ impl Usage {
             Some((for_command, for_library)) => Err(Self { for_command, for_library }),
             None => Ok(()),
         }
+    }
+}
+
+/// Takes what the user should know about the way a request was read. The front end decides where the lines go.
+#[derive(Clone, Copy)]
+pub(crate) struct Remarks<'a>(pub(crate) &'a dyn Fn(&str));
+
+impl Remarks<'_> {
+    /// For a request that is only tried, or whose remarks the user gets elsewhere.
+    pub(crate) const IGNORED: Self = Self(&|_| ());
+
+    pub(super) fn say(self, line: &str) {
+        (self.0)(line);
+    }
+
+    pub(super) fn warn(self, text: &str) {
+        self.say(&format!("warning: {text}"));
     }
 }

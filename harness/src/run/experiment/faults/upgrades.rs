@@ -6,13 +6,14 @@ use queuebench_testcontainers::{Release, ServerSetup};
 
 use super::{Target, targets};
 use crate::profile::Profile;
-use crate::run::experiment::{Point, class_name, secrets};
+use crate::run::experiment::point::Point;
+use crate::run::experiment::secrets;
 
 impl Target {
     /// As [`upgrade_path`](Self::upgrade_path), if every release can run the load and take its settings.
     pub(crate) fn checked_path(&self, profile: &Profile) -> Result<Vec<Release>, String> {
-        let path = self.upgrade_path(&profile.timeline())?;
-        let has_delay = profile.consumer().is_some_and(|consumer| !consumer.delay.0.is_zero());
+        let path = self.upgrade_path(&profile.faults)?;
+        let has_delay = profile.consumer.as_ref().is_some_and(|consumer| !consumer.delay.0.is_zero());
         for release in &path {
             if has_delay && let Some(since) = release.delays_need() {
                 return Err(format!(
@@ -61,10 +62,14 @@ impl Target {
     /// Whether the server begins with a flush before each acknowledgement, and a release of `path` has none.
     pub(crate) fn stops_flushing(&self, path: &[Release]) -> bool {
         let own = &self.deployment.setup;
-        let flushes = |setup: &ServerSetup| self.class_of_settings(setup) == Durability::PowerLoss;
-        flushes(own) && !path.iter().all(|release| flushes(&release.setup(own.clone())))
+        self.flushes_with(own) && !path.iter().all(|release| self.flushes_with(&release.setup(own.clone())))
     }
 
+    fn flushes_with(&self, setup: &ServerSetup) -> bool {
+        self.class_of_settings(setup) == Durability::PowerLoss
+    }
+
+    /// What an acknowledgement survives with this setup and the subject's replicas.
     fn class_with(&self, setup: &ServerSetup) -> Durability {
         match self.class_of_settings(setup) {
             Durability::Volatile => Durability::Volatile,
@@ -74,6 +79,7 @@ impl Target {
         }
     }
 
+    /// What an acknowledgement of one server survives with this setup.
     fn class_of_settings(&self, setup: &ServerSetup) -> Durability {
         let ours = self.deployment.durability;
         let settings = setup.settings_for(self.server).ok().flatten();
@@ -99,13 +105,23 @@ impl Target {
     }
 }
 
+/// A class as flags and profiles spell it.
+fn class_name(class: Durability) -> &'static str {
+    match class {
+        Durability::Volatile => "volatile",
+        Durability::ProcessCrash => "process-crash",
+        Durability::PowerLoss => "power-loss",
+        Durability::NodeLoss => "node-loss",
+    }
+}
+
 /// The cautions that are known before any server starts.
 pub(crate) fn upgrade_cautions(points: &[Point]) -> IndexSet<String> {
     let mut cautions = IndexSet::new();
     for Point { profile, subjects, .. } in points {
         for target in subjects.iter().flat_map(targets) {
             let first = Release::asked(target.server, &target.deployment.setup);
-            let path = target.upgrade_path(&profile.timeline()).unwrap_or_default();
+            let path = target.upgrade_path(&profile.faults).unwrap_or_default();
             cautions.extend(target.cautions(&first, &path));
         }
     }

@@ -52,7 +52,7 @@ impl Inputs {
 
     /// Leaves out the profile's messages if they are a dump that has a credential among its headers.
     pub(super) fn withhold_credentials(&mut self, profile: &Profile) {
-        let Some(path) = profile.message().map(|message| &message.path) else { return };
+        let Some(path) = profile.workload.message.as_ref().map(|message| &message.path) else { return };
         // A file that gets no copy anyway is not worth reading.
         let is_small =
             RunnerFiles::locate(path).metadata().is_ok_and(|file| file.is_file() && file.len() <= BYTES_MAX);
@@ -122,7 +122,6 @@ fn read_within(path: &Path, room: u64) -> Result<Vec<u8>, String> {
 /// A name that needs no quotes in a shell or in a list of swept values.
 fn plain_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
     let excess = name.chars().count().saturating_sub(NAME_CHARS_MAX);
-    name.chars().skip(excess).map(plain).collect()
+    name.chars().skip(excess).map(|c| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' }).collect()
 }

@@ -22,12 +22,17 @@ pub(crate) struct Kubectl {
 impl Kubectl {
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
-        command.args(self.context.iter().map(|context| format!("--context={context}")));
-        command.args(self.namespace.iter().map(|namespace| format!("--namespace={namespace}")));
+        if let Some(context) = &self.context {
+            command.arg(format!("--context={context}"));
+        }
+        if let Some(namespace) = &self.namespace {
+            command.arg(format!("--namespace={namespace}"));
+        }
         command.args(arguments);
         command
     }
 
+    /// Runs `kubectl` with `input` on its standard input, and returns what it prints.
     pub(crate) async fn text(&self, arguments: &[&str], input: Option<&Value>) -> anyhow::Result<String> {
         let mut command = self.command(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);

@@ -12,49 +12,77 @@ use crate::subject::SubjectRequest;
 const SETTINGS_WITH_FILES: [&str; 3] = ["tls", "auth", "properties"];
 
 /// `None` if nothing stays behind.
-pub(super) fn warning(
+pub(crate) fn warning(
     on: &On,
     addresses: &[(Server, String)],
     subjects: &[SubjectRequest],
 ) -> Option<String> {
+    let variables = login_variables(addresses, subjects);
+    let files = login_files(&variables, addresses, subjects);
+    let mut left_behind: Vec<String> = variables.iter().cloned().collect();
+    left_behind.extend(files.iter().map(|path| format!("the file {path}")));
+    if left_behind.is_empty() {
+        return None;
+    }
+    let mut advice = Vec::new();
+    if !variables.is_empty() {
+        advice.push(match on {
+            On::Kubernetes => "put the variables into a Secret and give --secret".to_owned(),
+            On::Ssh(hosts) => format!(
+                "set the variables on {}, for example in a script that --remote-program names",
+                hosts.join(", ")
+            ),
+        });
+    }
+    if !files.is_empty() {
+        advice.push(match on {
+            On::Kubernetes => "mount the files with --pod-template".to_owned(),
+            On::Ssh(hosts) => format!("copy the files to {}", hosts.join(", ")),
+        });
+    }
+    Some(format!(
+        "--on does not send {}. Unless you have done so, {}",
+        left_behind.join(", "),
+        advice.join(", and ")
+    ))
+}
+
+/// The names of the variables that hold a log-in for one of the run's servers.
+fn login_variables(addresses: &[(Server, String)], subjects: &[SubjectRequest]) -> IndexSet<String> {
     let of_subjects = subjects.iter().flat_map(|subject| subject.backend.server_kinds());
     let servers = addresses.iter().map(|(server, _)| server).chain(of_subjects);
-    let variables =
-        IndexSet::<String>::from_iter(servers.flat_map(|server| External::login_variables(*server)));
+    servers.flat_map(|server| External::login_variables(*server)).collect()
+}
 
-    let settings = subjects
-        .iter()
-        .flat_map(|subject| SETTINGS_WITH_FILES.map(|key| subject.overrides.get(key)?.as_table()));
-    let of_settings = settings.flatten().flat_map(|table| table.values().filter_map(toml::Value::as_str));
-    let parameters = addresses.iter().flat_map(|(_, address)| address.split(['?', '&', ' ']).skip(1));
-    let named = of_settings.chain(parameters.filter_map(|parameter| Some(parameter.split_once('=')?.1)));
-    let of_variables = variables
-        .iter()
-        .filter(|name| !name.ends_with("PASSWORD"))
-        .filter_map(|name| std::env::var(name).ok());
-    let files = IndexSet::<String>::from_iter(
-        of_variables.chain(named.map(str::to_owned)).filter(|path| Path::new(path).is_file()),
-    );
-
-    let all =
-        Vec::from_iter(variables.iter().cloned().chain(files.iter().map(|path| format!("the file {path}"))));
-    let advice = match on {
-        On::Kubernetes => [
-            "put the variables into a Secret and give --secret".to_owned(),
-            "mount the files with --pod-template".to_owned(),
-        ],
-        On::Ssh(hosts) => {
-            let hosts = hosts.join(", ");
-            [
-                format!("set the variables on {hosts}, for example in a script that --remote-program names"),
-                format!("copy the files to {hosts}"),
-            ]
+/// The files of this machine that the variables, the subjects' settings or the parameters of an address name.
+fn login_files(
+    variables: &IndexSet<String>,
+    addresses: &[(Server, String)],
+    subjects: &[SubjectRequest],
+) -> IndexSet<String> {
+    let mut texts = Vec::new();
+    for name in variables {
+        if !name.ends_with("PASSWORD")
+            && let Ok(value) = std::env::var(name)
+        {
+            texts.push(value);
         }
-    };
-    let needed = advice.into_iter().zip([variables, files]).filter(|(_, names)| !names.is_empty());
-    let advice = Vec::from_iter(needed.map(|(advice, _)| advice)).join(", and ");
-    (!all.is_empty())
-        .then(|| format!("--on does not send {}. Unless you have done so, {advice}", all.join(", ")))
+    }
+    for subject in subjects {
+        for key in SETTINGS_WITH_FILES {
+            if let Some(toml::Value::Table(table)) = subject.overrides.get(key) {
+                texts.extend(table.values().filter_map(toml::Value::as_str).map(str::to_owned));
+            }
+        }
+    }
+    for (_, address) in addresses {
+        for parameter in address.split(['?', '&', ' ']).skip(1) {
+            if let Some((_, value)) = parameter.split_once('=') {
+                texts.push(value.to_owned());
+            }
+        }
+    }
+    texts.into_iter().filter(|path| Path::new(path).is_file()).collect()
 }
 
 #[cfg(test)]

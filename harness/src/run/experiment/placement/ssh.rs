@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use tokio::process::Command;
 
+use crate::run::experiment::command_line::quoted;
+
 pub(crate) struct Ssh {
     /// `HOST`, `USER@HOST`, or either with `:PORT`; at least one.
     pub(crate) hosts: Vec<String>,
@@ -27,7 +29,7 @@ impl Ssh {
         let has_port = host.matches(':').count() == 1 || host.contains("]:");
         command.args(["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "--"]);
         command.arg(if has_port { format!("ssh://{host}") } else { host.to_owned() });
-        command.arg(format!("{} agent", crate::run::experiment::quoted(program)));
+        command.arg(format!("{} agent", quoted(program)));
         (format!("host {host}"), command)
     }
 }

@@ -1,0 +1,179 @@
+//! The one way to a key of the profile or of a subject. A flag, `--set`, a value of `--sweep` and a method of `LoadTest`
+//! each become an [`Assignment`], and [`apply`] sets them.
+
+use toml::Value;
+
+use super::key::Key;
+use super::key_flags::KeyFlag;
+use super::usage::{Names, Usage};
+use crate::profile::Profile;
+use crate::subject::{SettingsError, SubjectRequest};
+
+/// [`choose_reading`] tries every combination of so many values that may be meant as text.
+const AMBIGUOUS_VALUES_MAX: usize = 6;
+
+/// A value for one key.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    /// As the user wrote it, like `rate`, `workload.stamp` or `kafka.linger_ms`.
+    pub(crate) key: String,
+    value: Value,
+    /// The value as a command line has it.
+    pub(super) text: String,
+    pub(super) origin: Origin,
+}
+
+/// Where an assignment came from. An error names that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The flag with the key's name.
+    Flag,
+    /// This method of `LoadTest`.
+    Method(&'static str),
+    Set,
+    Sweep,
+}
+
+/// A value of `--set` or `--sweep` that its key cannot hold. The caller says with which flags, or at which point.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unreadable(String);
+
+impl Assignment {
+    pub(crate) fn new(key: &str, value: Value, origin: Origin) -> Self {
+        let text = match &value {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        Self { key: key.to_owned(), value, text, origin }
+    }
+
+    /// Reads `text` as the flag does, or says what is wrong with it.
+    pub(crate) fn from_flag(flag: &KeyFlag, text: &str, origin: Origin) -> Result<Self, String> {
+        Ok(Self::new(flag.key, (flag.read)(text)?, origin))
+    }
+
+    /// Reads `text` as TOML, or else as a string.
+    pub(super) fn from_text(key: &str, text: &str, origin: Origin) -> Self {
+        Self { key: key.to_owned(), value: read_value(text), text: text.to_owned(), origin }
+    }
+
+    /// Splits the `KEY=VALUE` of `--set`. A part that is missing is empty. The request refuses that, since an error of the
+    /// flag's parser would print the word, which may be a password.
+    pub(crate) fn from_set(word: &str) -> Self {
+        let (key, text) = word.split_once('=').unwrap_or_default();
+        Self::from_text(key.trim(), text.trim(), Origin::Set)
+    }
+
+    pub(super) fn value(&self) -> &Value {
+        &self.value
+    }
+
+    /// The same value as one of `flag`, if the flag takes it.
+    pub(super) fn as_flag(&self, flag: &KeyFlag) -> Option<Self> {
+        let text = self.value.as_str().unwrap_or(&self.text);
+        Self::from_flag(flag, text, Origin::Flag).ok()
+    }
+
+    /// `KEY=VALUE`, as `--set` takes it.
+    pub(super) fn word(&self) -> String {
+        format!("{}={}", self.key, self.text)
+    }
+
+    /// What the user wrote to get it, like `--rate`, `.rate()` or `--set rate`.
+    pub(super) fn name(&self, names: &Names) -> String {
+        match self.origin {
+            Origin::Flag => format!("--{}", self.key),
+            Origin::Method(method) => format!(".{method}()"),
+            Origin::Set => format!("--set {}", self.key),
+            Origin::Sweep => format!("{} {}", names.sweep, self.key),
+        }
+    }
+
+    pub(super) fn refuse(&self, reason: &str) -> Usage {
+        Usage::naming(|names| format!("{}: {reason}", self.name(names)))
+    }
+
+    /// Finds what its key means in this run.
+    pub(super) fn find_key(&self, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Key, Usage> {
+        Key::find(&self.key, profile, subjects).map_err(|reason| self.refuse(&reason))
+    }
+}
+
+/// A value as TOML reads it, or else as a string.
+pub(crate) fn read_value(text: &str) -> Value {
+    text.parse().unwrap_or_else(|_| text.into())
+}
+
+/// Sets the keys, in order. The caller checks the profile and the subjects afterwards, since one key may mend what another
+/// breaks.
+///
+/// The profile no longer says what its file does, so its errors name no line from here on.
+pub(super) fn apply(
+    assignments: &[Assignment],
+    profile: &mut Profile,
+    subjects: &mut [SubjectRequest],
+) -> anyhow::Result<()> {
+    // All keys are found first, so that none changes the meaning of another, as a new name of a phase would.
+    let mut keys = Vec::new();
+    for assignment in assignments {
+        keys.push(assignment.find_key(profile, subjects)?);
+    }
+    for (key, assignment) in keys.iter().zip(assignments) {
+        if let Err(reason) = key.set(&assignment.value, profile, subjects) {
+            return Err(match assignment.origin {
+                Origin::Flag | Origin::Method(_) => assignment.refuse(&reason).into(),
+                Origin::Set | Origin::Sweep => Unreadable(reason).into(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// As [`apply`], for keys that leave the load as the file describes it. Errors still name the file's lines.
+pub(super) fn apply_keeping_lines(assignments: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
+    let before = profile.clone();
+    apply(assignments, profile, &mut [])?;
+    profile.keep_source_of(&before);
+    Ok(())
+}
+
+/// The shell takes quotes away, so `5` may be meant as a string. Returns the first reading of the values that passes `check`.
+///
+/// If none does, the error is that of the first reading whose values all fit their keys' types, since it says what is really
+/// wrong.
+pub(super) fn choose_reading(
+    assignments: &[Assignment],
+    check: impl Fn(&[Assignment]) -> anyhow::Result<()>,
+) -> anyhow::Result<Vec<Assignment>> {
+    let Err(mut error) = check(assignments) else { return Ok(assignments.to_vec()) };
+    for reading in other_readings(assignments) {
+        match check(&reading) {
+            Ok(()) => return Ok(reading),
+            Err(other) if is_unreadable(&error) && !is_unreadable(&other) => error = other,
+            Err(_) => {}
+        }
+    }
+    Err(error)
+}
+
+/// The ways to take some of the values as text.
+fn other_readings(assignments: &[Assignment]) -> Vec<Vec<Assignment>> {
+    let mut readings = vec![assignments.to_vec()];
+    let ambiguous = assignments.iter().enumerate().filter(|(_, assignment)| !assignment.value.is_str());
+    for (count, (index, assignment)) in ambiguous.enumerate() {
+        // Each value doubles the combinations. So the later ones are taken as text only alone.
+        let earlier =
+            if count < AMBIGUOUS_VALUES_MAX { readings.clone() } else { vec![assignments.to_vec()] };
+        for mut reading in earlier {
+            reading[index].value = Value::String(assignment.text.clone());
+            readings.push(reading);
+        }
+    }
+    readings.split_off(1)
+}
+
+/// Whether a value does not fit the type of its key, as opposed to breaking a rule.
+fn is_unreadable(error: &anyhow::Error) -> bool {
+    error.is::<Unreadable>() || matches!(error.downcast_ref(), Some(SettingsError::Unreadable(_)))
+}

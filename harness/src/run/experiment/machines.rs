@@ -1,0 +1,198 @@
+//! What `--on` needs of an experiment: its shards, its servers' addresses, its files and its longest time.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use queuebench_testcontainers::{Server, Via};
+
+use super::placement::{On, Placement, PlacementOptions, WholeCommand, left_behind};
+use super::point::{Point, Task, time_limit};
+use super::preview;
+use super::resolved::Experiment;
+use super::servers::ServerOptions;
+use super::usage::Usage;
+use crate::profile::Profile;
+use crate::run::trial::remote::protocol::command::KEEPING;
+use crate::shard::files_of;
+use crate::subject::{Part, Replicas, SubjectRequest};
+
+/// Spreads a profile with one shard over all hosts of `--on ssh:`.
+pub(super) fn give_each_host_a_shard(
+    options: &PlacementOptions,
+    profile: &mut Profile,
+) -> anyhow::Result<()> {
+    if let Some(On::Ssh(hosts)) = &options.on
+        && profile.shards == 1
+    {
+        profile.shards = hosts.len().try_into().unwrap_or(u16::MAX);
+        profile.check()?;
+    }
+    Ok(())
+}
+
+/// The number of machines.
+fn most_shards(points: &[Point]) -> u16 {
+    points.iter().map(|point| point.profile.shards).max().unwrap_or(1)
+}
+
+/// Refuses what the agents of several shards cannot do, and a host without a shard.
+pub(super) fn check_shards(options: &PlacementOptions, points: &[Point], task: &Task) -> Result<(), Usage> {
+    let shards = most_shards(points);
+    let way_to_one_machine = match &options.on {
+        None => return Ok(()),
+        Some(On::Ssh(hosts)) if hosts.len() > shards.into() => {
+            let idle = &hosts[usize::from(shards)];
+            return Err(Usage::new(format!(
+                "--on: {idle} would get no shard; want --shards {}",
+                hosts.len()
+            )));
+        }
+        Some(On::Ssh(_)) => "give --on one host",
+        Some(On::Kubernetes) => "give --shards 1",
+    };
+    if options.whereabouts.is_some() || options.whole_command_line(shards).is_some() {
+        return Ok(());
+    }
+    for Point { profile, subjects, .. } in points {
+        if task.is_rounds()
+            && let Some(fault) = profile.faults.first()
+        {
+            return Err(Usage::new(format!(
+                "--on injects no faults with several shards, and this run has one: {fault}; {way_to_one_machine}"
+            )));
+        }
+        for SubjectRequest { name, backend, .. } in subjects {
+            if !backend.traits().has_queue_clients && !backend.is_service() {
+                return Err(Usage::new(format!(
+                    "one process loads {name}, so it takes one machine; {way_to_one_machine}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The files that a whole command reads, with the most bytes that it takes of each. `named` are those that its flags name, and
+/// `original` is the profile before the flags changed it.
+pub(super) fn files(
+    options: &PlacementOptions,
+    named: Vec<PathBuf>,
+    original: &Profile,
+    points: &[Point],
+) -> Vec<(PathBuf, u64)> {
+    if options.whole_command_line(most_shards(points)).is_none() {
+        return Vec::new();
+    }
+    let mut files: Vec<_> = named.into_iter().map(|path| (path, u64::MAX)).collect();
+    for point in points {
+        files.extend(input_files(&point.profile));
+    }
+    // A flag may replace a file that does not exist.
+    files.extend(input_files(original).into_iter().filter(|(path, _)| path.is_file()));
+    files
+}
+
+fn input_files(profile: &Profile) -> Vec<(PathBuf, u64)> {
+    let mut profile = profile.clone();
+    files_of(&mut profile).map(|(path, limit)| (path.clone(), limit)).collect()
+}
+
+/// Where an experiment runs; `None` for this machine.
+pub(super) fn place(
+    options: &PlacementOptions,
+    experiment: &Experiment,
+    addresses: Vec<(Server, String)>,
+    files: Vec<(PathBuf, u64)>,
+) -> anyhow::Result<Option<Placement>> {
+    let Some(on) = &options.on else { return Ok(None) };
+    if options.whereabouts.is_some() {
+        // This is the machine that `--on` names.
+        return Ok(None);
+    }
+    let shards = most_shards(&experiment.points);
+    let whole = options.whole_command_line(shards).map(|words| WholeCommand { words: words.to_vec(), files });
+    let mut deadline = longest_run(experiment);
+    if whole.is_some() {
+        // Its folder waits there until it is fetched.
+        deadline = deadline.saturating_add(KEEPING);
+    }
+    let warning = left_behind::warning(on, &addresses, &experiment.subjects);
+    Ok(Some(Placement { addresses, whole, warning, ..options.new_machines(on, shards, deadline)? }))
+}
+
+/// The address of each server that the subjects need, unless the pods may have it. Empty without `--on`.
+pub(super) fn addresses(
+    options: &PlacementOptions,
+    servers: &ServerOptions,
+    subjects: &[SubjectRequest],
+) -> Result<Vec<(Server, String)>, Usage> {
+    if !options.is_remote() {
+        return Ok(Vec::new());
+    }
+    if servers.sources.via != Via::Auto {
+        return Err(Usage::new("--on starts no servers, so it takes --at and not --via"));
+    }
+    let mut addresses = Vec::new();
+    for subject in subjects {
+        let name = &subject.name;
+        if subject.backend.traits().replicas == Replicas::Nodes {
+            return Err(Usage::new(format!(
+                "--on starts no servers, and each trial of {name} needs fresh nodes"
+            )));
+        }
+        for Part { server, deployment, .. } in subject.parts() {
+            if deployment.at.is_some() {
+                continue;
+            }
+            if deployment.image.is_some() || deployment.program.is_some() {
+                return Err(Usage::new(format!(
+                    "--on starts no servers: give {name} `at`, not `image` or `program`"
+                )));
+            }
+            match servers.address_of(server).or_else(|| address_in_environment(server)) {
+                Some(address) => addresses.push((server, address)),
+                None if options.may_have_addresses_in_pods() => {}
+                None => return Err(lacks_address(server)),
+            }
+        }
+    }
+    Ok(addresses)
+}
+
+fn address_in_environment(server: Server) -> Option<String> {
+    let address = std::env::var(server.address_variable()?).ok()?;
+    if address.is_empty() { None } else { Some(address) }
+}
+
+fn lacks_address(server: Server) -> Usage {
+    let variable = server.address_variable().map(|name| format!(" or {name}")).unwrap_or_default();
+    Usage::new(format!(
+        "--on starts no servers: say where {server} runs, with --at {server}=ADDRESS{variable}"
+    ))
+}
+
+/// More than a run takes whose trials all reach their time limit. Only a run that hangs should meet it.
+fn longest_run(experiment: &Experiment) -> Duration {
+    /// A trial may take twice its plan, a soak test with its drain six times, and a disturbed trial is repeated.
+    const OF_FORECAST: u32 = 8;
+    let [_, forecast] = preview::forecast(experiment);
+    let mut longest = forecast.saturating_mul(OF_FORECAST);
+    for point in &experiment.points {
+        longest = longest.saturating_add(longest_point(point, &experiment.task));
+    }
+    longest
+}
+
+fn longest_point(point: &Point, task: &Task) -> Duration {
+    /// A search has some dozens of trials.
+    const FURTHER_TRIALS: u32 = 32;
+    let profile = &point.profile;
+    let rounds = if profile.trials == Profile::AUTO_TRIALS { 3 } else { profile.trials };
+    // One more round covers the calibration and the last pass of the warm-up.
+    let mut trials = rounds + 1;
+    if point.has_more_trials(task) {
+        trials += FURTHER_TRIALS;
+    }
+    let for_a_subject = time_limit(profile).saturating_mul(trials).saturating_add(profile.warm_up_limit());
+    for_a_subject.saturating_mul(point.subjects.len().try_into().unwrap_or(u32::MAX))
+}

@@ -1,0 +1,141 @@
+//! A point: one complete load with its subjects. A sweep has several, and any other run has one.
+
+use std::time::Duration;
+
+use queuebench_reports::objective::Objective;
+
+use super::curve::CurveTask;
+use super::gates::Gates;
+use super::probe::CapacityTask;
+use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
+use crate::subject::SubjectRequest;
+
+/// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.
+const SLACK: Duration = Duration::from_secs(120);
+/// More clients get further time. The trial itself gives up if no client connects for half a minute.
+const CLIENTS_WITHIN_SLACK: u32 = 64;
+const SLACK_FOR_CLIENT: Duration = Duration::from_millis(500);
+
+/// What is done with the subjects.
+#[derive(Clone, Debug)]
+pub(crate) enum Task {
+    /// The profile's trials, round by round.
+    Rounds,
+    /// A search for the highest rate that holds an objective.
+    Capacity(CapacityTask),
+}
+
+impl Task {
+    pub(super) fn is_rounds(&self) -> bool {
+        matches!(self, Self::Rounds)
+    }
+}
+
+/// A complete load, its subjects, and what is asked about them.
+#[derive(Clone, Debug)]
+pub(crate) struct Point {
+    /// One for each axis.
+    pub(crate) values: Vec<String>,
+    pub(crate) profile: Profile,
+    pub(crate) subjects: Vec<SubjectRequest>,
+    /// Each subject that a swept key does not reach, with that key.
+    pub(crate) ignored_keys: Vec<(String, String)>,
+    pub(crate) objective: Option<Objective>,
+    /// The search for the highest rate at which the objective still holds. Its time limit is that of one subject.
+    pub(crate) headroom: Option<CapacityTask>,
+    pub(crate) curve: Option<CurveTask>,
+    /// The subjects that get a soak test, with its length.
+    pub(crate) holds: Vec<(String, Duration)>,
+    /// The command line that repeats this point alone.
+    pub(crate) command: String,
+}
+
+impl Point {
+    /// A load about which nothing is asked yet.
+    pub(crate) fn new(profile: Profile, subjects: Vec<SubjectRequest>) -> Self {
+        Self {
+            values: Vec::new(),
+            profile,
+            subjects,
+            ignored_keys: Vec::new(),
+            objective: None,
+            headroom: None,
+            curve: None,
+            holds: Vec::new(),
+            command: String::new(),
+        }
+    }
+
+    /// Whether a curve, a search or a soak test sends more than the profile's own trials.
+    pub(super) fn has_more_trials(&self, task: &Task) -> bool {
+        self.curve.is_some() || self.headroom.is_some() || !self.holds.is_empty() || !task.is_rounds()
+    }
+
+    /// Whether a run with a curve needs more than three rounds of `auto`. They do not serve a ranking, which the curve
+    /// gives for every rate. They do serve a limit, and the small change between two variants of a backend.
+    pub(crate) fn wants_all_rounds(&self, gates: &Gates) -> bool {
+        self.profile.trials != Profile::AUTO_TRIALS
+            || self.objective.is_some()
+            || !gates.is_empty()
+            || self.has_variants_of_a_backend()
+    }
+
+    fn has_variants_of_a_backend(&self) -> bool {
+        for (index, subject) in self.subjects.iter().enumerate() {
+            if self.subjects[..index].iter().any(|earlier| earlier.backend == subject.backend) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The phase that a soak test prolongs: the objective's, else a closed one, else the heaviest. Of equals it is the first.
+    pub(crate) fn held_phase(&self) -> Option<&Phase> {
+        let candidates = self.profile.phases.iter().filter(|phase| phase.measured && !phase.only_consumes());
+        // `max_by_key` takes the last of equals.
+        candidates.rev().max_by_key(|phase| self.rank_for_hold(phase))
+    }
+
+    fn rank_for_hold(&self, phase: &Phase) -> HoldRank {
+        let rate_per_s = match phase.rate {
+            Some(RateShape::Constant(rate)) => rate.get(),
+            _ => 0.0,
+        };
+        HoldRank {
+            is_judged: self.objective.as_ref().is_some_and(|objective| objective.phase == phase.name),
+            has_consumers: phase.consumers == Consumers::Running,
+            is_closed: phase.model == Model::Closed,
+            store_clients: if phase.operation.is_some() { phase.in_flight } else { None },
+            rate_bits: rate_per_s.to_bits(),
+            duration: phase.duration.0,
+        }
+    }
+
+    /// Another load for some of the subjects.
+    pub(crate) fn follow_up(&self, profile: Profile, names: &[&str]) -> Self {
+        let subjects = self.subjects.iter().filter(|subject| names.contains(&subject.name.as_str()));
+        Self { command: self.command.clone(), ..Self::new(profile, subjects.cloned().collect()) }
+    }
+}
+
+/// How well a phase suits a soak test. An earlier field outweighs all later ones.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct HoldRank {
+    is_judged: bool,
+    has_consumers: bool,
+    is_closed: bool,
+    /// A store's table shows the closed phase with the most clients.
+    store_clients: Option<u32>,
+    /// Positive numbers are in the order of their bits.
+    rate_bits: u64,
+    duration: Duration,
+}
+
+/// How long a trial may take before it is killed.
+pub(crate) fn time_limit(profile: &Profile) -> Duration {
+    let workload = &profile.workload;
+    let consumers = u32::from(workload.consumers) * u32::from(workload.reading_groups());
+    let clients = (u32::from(workload.producers) + consumers) * u32::from(workload.topics);
+    let further_clients = clients.saturating_sub(CLIENTS_WITHIN_SLACK);
+    profile.planned_duration() * 2 + profile.drain_deadline.0 * 2 + SLACK + SLACK_FOR_CLIENT * further_clients
+}

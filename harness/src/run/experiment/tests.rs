@@ -1,0 +1,147 @@
+//! The modules keep their order, and all ways to a key give the same load.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use super::{Experiment, Remarks, Request, Usage};
+use crate::cli::flags::read_into;
+
+fn source_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/run/experiment")
+}
+
+/// The names in the first column of the table in the header of `experiment.rs`.
+fn modules_in_order(root: &str) -> Vec<&str> {
+    let mut modules = Vec::new();
+    for row in root.lines().filter(|line| line.starts_with("//! | `")) {
+        let first_column = row.split('|').nth(1).unwrap();
+        modules.extend(first_column.split_whitespace().map(|name| name.trim_matches('`')));
+    }
+    modules
+}
+
+/// The first name of each path that follows `prefix`, outside comments and tests.
+fn imports(source: &str, prefix: &str) -> Vec<String> {
+    let before_tests = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code: String = before_tests.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    let mut names = Vec::new();
+    for rest in code.split(prefix).skip(1) {
+        let paths = match rest.strip_prefix('{') {
+            Some(list) => list.split('}').next().unwrap().split(',').collect(),
+            None => vec![rest],
+        };
+        for path in paths {
+            names.push(path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect());
+        }
+    }
+    names.retain(|name: &String| !name.is_empty());
+    names
+}
+
+/// What a module and the files below it take from `experiment`.
+fn imports_of_module(module: &str) -> Vec<String> {
+    let path = source_folder().join(module);
+    let source = std::fs::read_to_string(path.with_extension("rs")).unwrap();
+    let mut names = [imports(&source, "super::"), imports(&source, "experiment::")].concat();
+    for entry in std::fs::read_dir(path).into_iter().flatten() {
+        let source = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+        names.extend(imports(&source, "super::super::"));
+        names.extend(imports(&source, "experiment::"));
+    }
+    names
+}
+
+#[test]
+fn imports_run_one_way() {
+    let root = std::fs::read_to_string(source_folder().with_extension("rs")).unwrap();
+    let modules = modules_in_order(&root);
+    for line in root.lines() {
+        let declared = line.trim_start_matches("pub(crate) ").strip_prefix("mod ");
+        if let Some(name) = declared.and_then(|rest| rest.strip_suffix(';')) {
+            assert!(name == "tests" || modules.contains(&name), "`mod {name}` needs a place in the table");
+        }
+    }
+    let mut backwards = Vec::new();
+    for (place, module) in modules.iter().enumerate() {
+        for import in imports_of_module(module) {
+            // This also refuses an item that `experiment.rs` exports, since its path hides its module.
+            if !modules[..place].contains(&import.as_str()) {
+                backwards.push(format!("{module} imports {import}"));
+            }
+        }
+    }
+    assert!(backwards.is_empty(), "{backwards:#?}");
+}
+
+fn resolve(flags: &str) -> anyhow::Result<Experiment> {
+    let mut request = Request::default();
+    read_into(&mut request, &Vec::from_iter(flags.split_whitespace().map(OsString::from)))?;
+    request.resolve(Remarks::IGNORED)
+}
+
+fn refusal(flags: &str) -> String {
+    let error = resolve(flags).err().unwrap();
+    assert!(error.is::<Usage>(), "{flags}: {error}");
+    error.to_string()
+}
+
+#[test]
+fn a_flag_a_set_key_and_a_swept_key_give_the_same_load() {
+    let load = |key: &str| {
+        let experiment = resolve(&format!("--backends memory --rate 50 --work 20ms --trials 2 {key}"));
+        experiment.unwrap().points.remove(0).profile
+    };
+    let by_flag = load("--consumers 6");
+    assert_eq!(by_flag.workload.consumers, 6);
+    assert_eq!(by_flag.workload.partitions, 6);
+    for other_way in ["--set consumers=6", "--set workload.consumers=6", "--sweep consumers=6,8"] {
+        assert_eq!(load(other_way), by_flag, "{other_way}");
+    }
+}
+
+#[test]
+fn numbers_are_read_as_text_where_the_keys_want_that() {
+    let keys = "--set kafka.properties.'fetch.min.bytes'=5 --set kafka.linger_ms=7 --set description=1";
+    let experiment = resolve(&format!("--backends kafka {keys}")).unwrap();
+    let settings = &experiment.subjects[0].overrides;
+    assert_eq!(settings["properties"]["fetch.min.bytes"].as_str(), Some("5"));
+    assert_eq!(settings["linger_ms"].as_integer(), Some(7));
+    assert_eq!(experiment.profile.description.as_deref(), Some("1"));
+}
+
+#[test]
+fn a_refusal_is_about_the_reading_that_the_key_takes() {
+    for (flags, wanted) in [
+        ("--set kafka.properties.retries=3", "`retries` is set by this backend"),
+        ("--sweep kafka.properties.retries=3,4", "`retries` is set by this backend"),
+        ("--set kafka.linger_ms=-1", "integer `-1`"),
+        ("--set workload.producers=70000", "integer `70000`"),
+    ] {
+        let refusal = refusal(&format!("--backends kafka {flags}"));
+        assert!(refusal.contains(wanted), "{flags}: {refusal}");
+    }
+}
+
+#[test]
+fn the_command_of_the_record_has_the_flags_in_one_order_and_spelling() {
+    let experiment = resolve(
+        "--strict --gate *.delivery.lost==0 --via native --trials 2 --hold 60s --set memory.capacity=5000 \
+         --set groups=2 --rate 50 --backends memory --name mine --allow-harm",
+    );
+    let Experiment { command, repeat, .. } = experiment.unwrap();
+    let outside = "--hold 1m --allow-harm --seed 1 --via native --gate '*.delivery.lost==0' --strict";
+    let of_load = "--backends memory --rate 50/s --groups 2 --set memory.capacity=5000 --trials 2";
+    assert!(command.ends_with(&format!("{of_load} {outside}")), "{command}");
+    assert_eq!(repeat.point, format!("run profile.toml {outside}"));
+}
+
+#[test]
+fn a_setting_keeps_its_line_under_the_flags_of_the_whole_run() {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    let text = "name = 'own'\nworkload.payload = '64B'\nsubjects.memory.nonsense = 1\n\
+                phase = [{ name = 'load', model = 'open', rate = '10/s', duration = '1s' }]";
+    std::fs::write(&file, text).unwrap();
+    let flags = format!("--backends memory --trials 2 --profile {}", file.path().display());
+    let error = resolve(&flags).err().unwrap().to_string();
+    assert!(error.contains("line 3"), "{error}");
+}

@@ -1,0 +1,62 @@
+//! The arithmetic of consumers that work on each message: what they can finish, and how long they need after the load.
+
+use std::time::Duration;
+
+use queuebench_testcontainers::Server;
+
+use crate::profile::{FaultKind, Model, Phase, Profile, RateShape};
+use crate::subject::SubjectRequest;
+
+/// The drain deadline grows up to this for the backlog of overloaded workers.
+const DRAIN_MAX: Duration = Duration::from_secs(600);
+/// What a profile accepts.
+const DRAIN_DEADLINE_MAX: Duration = Duration::from_secs(3_600);
+
+/// The rate that keeps the workers busy when there are most of them; `None` if consumers do not work.
+pub(super) fn highest_limit_per_s(profile: &Profile) -> Option<f64> {
+    let at_start_per_s = profile.worker_limit_per_s()?;
+    Some(at_start_per_s * f64::from(profile.most_consumers()) / f64::from(profile.workload.consumers.max(1)))
+}
+
+/// The rate of an open phase, unless it changes.
+pub(super) fn constant_rate(phase: &Phase) -> Option<f64> {
+    match phase.rate {
+        Some(RateShape::Constant(rate)) if phase.model == Model::Open => Some(rate.get()),
+        _ => None,
+    }
+}
+
+/// How long the workers need after the last phase, at least.
+pub(super) fn time_behind(profile: &Profile) -> Duration {
+    let Some(limit_per_s) = highest_limit_per_s(profile) else { return Duration::ZERO };
+    let mut behind_s = 0.0_f64;
+    for phase in &profile.phases {
+        // Below 0, the workers catch up. A phase without a constant rate changes nothing.
+        let overload = constant_rate(phase).unwrap_or(limit_per_s) / limit_per_s - 1.0;
+        behind_s = (behind_s + overload * phase.duration.0.as_secs_f64()).max(0.0);
+    }
+    Duration::from_secs_f64(behind_s.min(DRAIN_MAX.as_secs_f64()).ceil())
+}
+
+/// Gives slow or overloaded workers the time to finish. Without it, delivery could not be verified.
+pub(super) fn allow_for_work(profile: &mut Profile) {
+    // The last message may wait behind others that its consumer holds.
+    let for_last_message = match &profile.consumer {
+        Some(consumer) => consumer.work.mean().saturating_mul(3),
+        None => Duration::ZERO,
+    };
+    let for_backlog = (time_behind(profile) * 2).min(DRAIN_MAX);
+    let needed = for_last_message.saturating_add(for_backlog).min(DRAIN_DEADLINE_MAX);
+    profile.drain_deadline.0 = profile.drain_deadline.0.max(needed);
+}
+
+/// Kafka waits 45 s for a killed consumer, and so does the default `drain_deadline`. The others then need time to take over.
+pub(super) fn allow_for_session(profile: &mut Profile, subjects: &[SubjectRequest]) {
+    const SESSION: Duration = Duration::from_secs(45);
+    const TAKING_OVER: Duration = Duration::from_secs(15);
+    let kills_consumer = profile.faults.iter().any(|fault| fault.is(FaultKind::KillConsumer));
+    let has_kafka = subjects.iter().any(|subject| subject.backend.server_kinds().contains(&Server::Kafka));
+    if kills_consumer && has_kafka && profile.drain_deadline.0 == SESSION {
+        profile.drain_deadline.0 += TAKING_OVER;
+    }
+}
