@@ -4,12 +4,13 @@
 //! whichever producer sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of every open
 //! phase and its share of the messages in flight of every closed one, so shards need not communicate.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::clock::{self, Nanos};
-use crate::profile::{Arrivals, Keys, Model, Profile, ProfileError, Recording};
+use crate::profile::{Arrivals, Keys, Model, Phase, Profile, ProfileError, Recording};
 
 pub(crate) mod attempts;
 mod body;
@@ -37,6 +38,19 @@ pub struct Shard {
 impl Shard {
     /// The whole plan in one part.
     pub const WHOLE: Self = Self { index: 0, of: 1 };
+
+    /// The number that this shard's slot `own_slot` has in the whole plan.
+    #[inline]
+    fn slot_in_whole_plan(self, own_slot: u64) -> u64 {
+        own_slot * u64::from(self.of) + u64::from(self.index)
+    }
+
+    /// How many of `total` things go to this shard, if they are dealt out in turn.
+    fn share(self, total: u64) -> u64 {
+        let shards = u64::from(self.of);
+        let gets_one_more = u64::from(self.index) < total % shards;
+        total / shards + u64::from(gets_one_more)
+    }
 }
 
 /// What one shard sends.
@@ -74,15 +88,17 @@ impl PhasePlan {
         start + span + overrun
     }
 
-    /// Each sender's share of the messages in flight, given `of` senders.
-    pub fn in_flight_each(&self, of: u16) -> u32 {
-        self.in_flight.div_ceil(u32::from(of)).max(1)
+    /// Each sender's share of the messages in flight.
+    pub fn in_flight_each(&self, senders: u16) -> u32 {
+        self.in_flight.div_ceil(u32::from(senders)).max(1)
     }
 
     /// Messages per second that this shard offers, averaged over the phase; 0 in a closed phase.
     pub fn mean_rate_per_s(&self) -> f64 {
-        #[expect(clippy::cast_precision_loss, reason = "exact below 2^53 messages")]
-        self.schedule.as_ref().map_or(0.0, |s| s.slots() as f64 / s.span().as_secs_f64())
+        match &self.schedule {
+            Some(schedule) => schedule.slots() as f64 / schedule.span().as_secs_f64(),
+            None => 0.0,
+        }
     }
 }
 
@@ -95,52 +111,60 @@ impl Plan {
         let workload = &profile.workload;
         // One copy serves all phases.
         let trace = profile.read_trace(&mut |_| ())?;
-        let keys = key_names(workload.keys, trace.as_deref());
-        let bodies = Bodies::of(&workload.payload().for_stamp(profile.stamp()), trace.as_ref(), seed)?;
-        let phases = profile
-            .phases
-            .iter()
-            .zip(0_u64..)
-            .map(|(phase, index)| {
-                let bodies = match &phase.payload {
-                    Some(payload) => &Bodies::of(&payload.for_stamp(profile.stamp()), trace.as_ref(), seed)?,
-                    None => &bodies,
-                };
-                let seed = mix(seed, index + 1);
-                Ok(PhasePlan {
-                    schedule: (phase.model == Model::Open).then(|| {
-                        let rate = phase.rate.as_ref().expect("validated: an open phase has a rate");
-                        let poisson = (phase.arrivals == Arrivals::Poisson).then_some(seed);
-                        Schedule::of(rate, phase.duration.0, poisson, trace.as_ref(), shard)
-                    }),
-                    in_flight: share(phase.in_flight(), shard),
-                    keys: KeyChoice::of(phase.keys.unwrap_or(workload.keys), trace.as_ref(), seed, shard),
-                    bodies: bodies.for_shard(shard),
-                })
-            })
-            .collect::<Result<_, ProfileError>>()?;
+        let trace = trace.as_ref();
+        let keys = key_names(workload.keys, trace.map(Arc::as_ref));
+        let usual_bodies = Bodies::new(&workload.payload().for_stamp(workload.stamp), trace, seed)?;
+
+        let mut phases = Vec::new();
+        for (phase, number) in profile.phases.iter().zip(1_u64..) {
+            let bodies = match &phase.payload {
+                Some(payload) => &Bodies::new(&payload.for_stamp(workload.stamp), trace, seed)?,
+                None => &usual_bodies,
+            };
+            // With one seed for all, each phase would repeat the keys and gaps of the first.
+            let phase_seed = mix(seed, number);
+            phases.push(PhasePlan {
+                schedule: schedule_for(phase, trace, phase_seed, shard),
+                in_flight: in_flight_for(phase, shard),
+                keys: KeyChoice::new(phase.keys.unwrap_or(workload.keys), trace, phase_seed, shard),
+                bodies: bodies.for_shard(shard),
+            });
+        }
         Ok(Self { keys, phases })
     }
 }
 
+/// The due times of a shard in an open phase; `None` for a closed one.
+fn schedule_for(phase: &Phase, trace: Option<&Arc<Recording>>, seed: u64, shard: Shard) -> Option<Schedule> {
+    if phase.model == Model::Closed {
+        return None;
+    }
+    let rate = phase.rate.as_ref().expect("validated: an open phase has a rate");
+    let poisson_seed = match phase.arrivals {
+        Arrivals::Poisson => Some(seed),
+        Arrivals::Constant => None,
+    };
+    Some(Schedule::new(rate, phase.duration.0, poisson_seed, trace, shard))
+}
+
+/// A shard's share of a phase's messages in flight, and at least 1.
+fn in_flight_for(phase: &Phase, shard: Shard) -> u32 {
+    let share = shard.share(phase.in_flight().into()).max(1);
+    u32::try_from(share).expect("a share is at most the whole")
+}
+
+/// The bytes of each key, by index. Messages without keys all have the one empty key.
 fn key_names(keys: Keys, trace: Option<&Recording>) -> Vec<Bytes> {
     match keys {
         Keys::None => vec![Bytes::new()],
         Keys::Uniform { count } | Keys::Zipf { count, .. } => {
             (0..count).map(|key| Bytes::from(format!("key-{key:06}"))).collect()
         }
-        Keys::Trace => trace.map(|t| t.keys.to_vec()).unwrap_or_default(),
+        Keys::Trace => trace.map(|trace| trace.keys.to_vec()).unwrap_or_default(),
     }
 }
 
-/// A shard's share of `total`. The shares sum to `total`, except that each is at least 1.
-fn share(total: u32, shard: Shard) -> u32 {
-    let (index, of) = (u32::from(shard.index), u32::from(shard.of));
-    (total / of + u32::from(index < total % of)).max(1)
-}
-
 /// Hashes two numbers into one (the finalizer of SplitMix64; Steele, Lea, Flood 2014).
-#[doc(hidden)]
 pub fn mix(seed: u64, n: u64) -> u64 {
     let mut z = seed.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

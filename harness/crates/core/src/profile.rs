@@ -6,14 +6,15 @@
 //! A key is one field of [`Profile`], [`Workload`], [`Phase`] or another table's type. The comments on these fields become
 //! `docs/reference/profile.md`.
 
-use std::sync::Arc;
+use std::path::Path;
+use std::time::Duration;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Pacing};
 use crate::envelope::Stamp;
-use crate::units::{Rate, Size, Span};
+use crate::units::{Rate, Span};
 
 mod any_case;
 mod behind;
@@ -23,6 +24,7 @@ mod document;
 mod error;
 mod extension;
 mod fault;
+mod files;
 mod import;
 mod k6;
 mod keys;
@@ -37,7 +39,6 @@ mod rate;
 mod runner_files;
 mod section;
 mod segments;
-#[doc(hidden)]
 pub mod subject_table;
 mod text;
 mod trace;
@@ -51,26 +52,20 @@ pub use consumer::{Consumer, Share, Work};
 pub(crate) use consumer::{EventKind, Member};
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
-#[doc(hidden)]
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
 pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid, json_in, placeholder_in, uuid_of};
-#[doc(hidden)]
 pub use message::{MessageOutline, MessageSet, MessageSource, is_credential};
 pub use message_ids::MessageIds;
 pub use payload::Payload;
 pub(crate) use payload::fitted;
 pub use phase::{Arrivals, Consumers, Model, Phase};
 pub use rate::{RateShape, TracePace};
-#[doc(hidden)]
 pub use runner_files::RunnerFiles;
-#[doc(hidden)]
 pub use section::ProfileSection;
-#[doc(hidden)]
 pub use segments::CATCH_UP_MAX;
-pub(crate) use trace::Recording;
-pub use trace::{Trace, TraceFormat, TraceRecord, TraceSource};
+pub use trace::{Recording, Trace, TraceFormat, TraceRecord, TraceSource};
 pub use user::{Think, User};
 pub use workload::Workload;
 
@@ -80,6 +75,7 @@ pub use workload::Workload;
 /// whether the profile is still valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[warn(missing_docs)]
 pub struct Profile {
     /// Required. It is part of the name of the run's folder.
     pub name: String,
@@ -153,9 +149,6 @@ pub struct Profile {
     pub(crate) source: error::Source,
 }
 
-/// Room for the stamp's header, with its name and framing.
-const STAMP_HEADER_BYTES: usize = 160;
-
 /// The most windows per trial, so that the record of a load that lasts days can still be read and rendered.
 const WINDOWS_MAX: u32 = 20_000;
 
@@ -164,7 +157,7 @@ fn default_trials() -> u32 {
 }
 
 fn default_budget() -> Span {
-    Span(std::time::Duration::from_secs(600))
+    Span(Duration::from_secs(600))
 }
 
 fn one_shard() -> u16 {
@@ -172,18 +165,18 @@ fn one_shard() -> u16 {
 }
 
 fn default_window() -> Span {
-    Span(std::time::Duration::from_millis(500))
+    Span(Duration::from_millis(500))
 }
 
 fn default_drain_deadline() -> Span {
     // A killed NATS server redelivers messages that were in flight after thirty seconds.
-    Span(std::time::Duration::from_secs(45))
+    Span(Duration::from_secs(45))
 }
 
 /// The cap on the default warm-up.
-const WARM_UP_MAX: std::time::Duration = std::time::Duration::from_secs(60);
+const WARM_UP_MAX: Duration = Duration::from_secs(60);
 /// A shorter trial with a fault is a quick check, which a warm-up would more than double.
-const WARM_FAULTS_FROM: std::time::Duration = std::time::Duration::from_secs(10);
+const WARM_FAULTS_FROM: Duration = Duration::from_secs(10);
 
 impl Profile {
     /// The `trials` value for `"auto"`: run until the main comparisons are decided.
@@ -192,16 +185,17 @@ impl Profile {
     /// How long a subject may warm up. Defaults to the total length of its trials, at most a minute. A run of fewer
     /// than three trials compares nothing, so by default it has no warm-up, unless it measures what a fault costs. Nor has
     /// a service, which acts on each message.
-    pub fn warm_up_limit(&self) -> std::time::Duration {
+    pub fn warm_up_limit(&self) -> Duration {
+        if let Some(Span(given)) = self.warm_up {
+            return given;
+        }
+        let is_for_service = self.workload.message.is_some();
         let compares = self.trials as usize >= queuebench_model::TRIALS_MIN;
         let measures_faults = self.has_faults() && self.planned_duration() >= WARM_FAULTS_FROM;
-        match self.warm_up {
-            Some(span) => span.0,
-            None if !compares && !measures_faults || self.workload.message.is_some() => {
-                std::time::Duration::ZERO
-            }
-            None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
+        if is_for_service || !(compares || measures_faults) {
+            return Duration::ZERO;
         }
+        self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX)
     }
 
     /// Parses and checks a profile. `origin` names the text in errors: a path, or `profile smoke`.
@@ -209,9 +203,11 @@ impl Profile {
     /// # Errors
     /// The first syntax error, or the first broken rule, with its line.
     pub fn parse(text: &str, origin: &str) -> Result<Self, ProfileError> {
-        let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
+        let mut profile: Self =
+            toml::from_str(text).map_err(|error| ProfileError::of_toml(origin, text, &error))?;
         profile.source = error::Source::new(origin, text);
-        profile.workload.adopt_trace(profile.source.has("workload", "keys"));
+        let sets_keys = profile.source.has("workload", "keys");
+        profile.workload.adopt_trace(sets_keys);
         if profile.workload.message.is_some() {
             profile.take_defaults_of_services();
         }
@@ -232,97 +228,6 @@ impl Profile {
         }
     }
 
-    /// Reads the profile's trace and payload files, to find errors before a run starts. Returns the length of the
-    /// longest message.
-    ///
-    /// # Errors
-    /// The first file that cannot be read, with the line where that is known.
-    pub fn check_files(&self) -> Result<Size, ProfileError> {
-        self.check_files_verbose(&mut |_| ()).map(|(longest, _)| longest)
-    }
-
-    /// Like `check_files`, but also returns a summary of the trace. Reports progress and warnings to `say`.
-    ///
-    /// # Errors
-    /// As [`check_files`](Self::check_files).
-    pub fn check_files_verbose(
-        &self,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<(Size, Option<String>), ProfileError> {
-        let trace = self.read_trace(say)?;
-        if let Some(trace) = &trace {
-            self.phases.iter().filter_map(|phase| cut_note(phase, trace)).for_each(|note| say(&note));
-        }
-        if let Some(messages) = self.message_outline()? {
-            if let Some(warning) = &messages.warning {
-                say(&format!("warning: {warning}"));
-            }
-            return Ok((messages.longest, trace.map(|trace| trace.summary())));
-        }
-        let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
-        let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
-        let payloads = of_phases.chain(of_users).chain([self.workload.payload()]);
-        let longest = payloads
-            .map(|payload| payload.longest(trace.as_deref()))
-            .try_fold(Size(0), |most, size| Ok(most.max(size?)))?;
-        Ok((longest, trace.map(|trace| trace.summary())))
-    }
-
-    /// The longest message, without loading a shared trace again. [`check_files`](Self::check_files) reports the files
-    /// that cannot be read.
-    #[doc(hidden)]
-    pub fn longest_message(&self) -> usize {
-        let longest =
-            self.source.longest.or_else(|| self.check_files().ok()).max(self.workload.payload().size());
-        // Some servers count the headers too.
-        let headers = if self.workload.stamp.is_in_body() { 0 } else { STAMP_HEADER_BYTES };
-        longest.and_then(|size| usize::try_from(size.0).ok()).unwrap_or_default() + headers
-    }
-
-    /// The profile's trace, if it has one. The first read is cached.
-    pub(crate) fn read_trace(
-        &self,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<Option<Arc<Recording>>, ProfileError> {
-        let Some(source) = &self.workload.trace else { return Ok(None) };
-        let needs_times = self.phases.iter().any(|phase| matches!(phase.rate, Some(RateShape::Trace(_))));
-        if let Some((of, with_times, trace)) = self.source.trace.get()
-            && (of, *with_times) == (source, needs_times)
-        {
-            return Ok(Some(Arc::clone(trace)));
-        }
-        let trace = Arc::new(Recording::read(source, needs_times, say)?);
-        let keys = if self.workload.keys == Keys::Trace { trace.keys.len() as u64 } else { 0 };
-        if keys * u64::from(self.workload.all_producers()) > validate::MAX_PRODUCER_KEYS {
-            return Err(ProfileError::unreadable(
-                &source.path.display().to_string(),
-                "it has more than 10 million pairs of producer and key, whose order cannot all be proven",
-            ));
-        }
-        let _ = self.source.trace.set((source.clone(), needs_times, Arc::clone(&trace)));
-        Ok(Some(trace))
-    }
-
-    /// Writes the trace to `folder` in a binary form that the trials' processes load without parsing. Points the
-    /// profile at that file and drops the cached trace.
-    ///
-    /// # Errors
-    /// When the trace cannot be read or the copy cannot be written.
-    #[doc(hidden)]
-    pub fn share_trace(&mut self, folder: &std::path::Path) -> Result<(), ProfileError> {
-        let Some(trace) = self.read_trace(&mut |_| ())? else { return Ok(()) };
-        let path = folder.join("trace.recording");
-        std::fs::create_dir_all(folder).and_then(|()| trace.write(&path)).map_err(|e| {
-            ProfileError::without_line(&path.display().to_string(), format!("cannot be written: {e}"))
-        })?;
-        self.source.longest = self.check_files().ok();
-        self.source.trace = Arc::default();
-        if let Some(source) = &mut self.workload.trace {
-            source.path = path;
-        }
-        Ok(())
-    }
-
     /// Loads a built-in profile by name, or a file: a TOML profile, an OpenMessaging Benchmark workload (`.yaml`) or k6
     /// options (`.json`). `remark` gets one sentence for each setting that an import ignored or changed.
     ///
@@ -332,78 +237,48 @@ impl Profile {
         if let Some(text) = builtin::text(name_or_path) {
             return Self::parse(text, &format!("profile {name_or_path}"));
         }
-        let text = text::read(std::path::Path::new(name_or_path)).map_err(|e| {
+        let path = Path::new(name_or_path);
+        let text = text::read(path).map_err(|error| {
+            let built_in: Vec<_> = builtin::names().collect();
             ProfileError::unreadable(
                 name_or_path,
-                &format!("{e}; built-in profiles are {}", builtin::names().collect::<Vec<_>>().join(", ")),
+                &format!("{error}; built-in profiles are {}", built_in.join(", ")),
             )
         })?;
         if let Some(imported) = import::import(&text, name_or_path) {
             let imported = imported?;
-            imported.remarks.iter().map(String::as_str).for_each(remark);
+            for sentence in &imported.remarks {
+                remark(sentence);
+            }
             return Ok(imported.profile);
         }
         let mut profile = Self::parse(&text, name_or_path)?;
-        profile.resolve_paths(std::path::Path::new(name_or_path).parent());
-        // Only a field that the profile names itself must be there.
-        let has_default_fields = !profile.source.has("workload", "trace");
-        if let Some(trace) =
-            profile.workload.trace.as_mut().filter(|trace| has_default_fields && trace.lacks_key())
-        {
-            remark(&format!(
-                "{} begins without a field `key`, so its messages have no keys",
-                trace.path.display()
-            ));
-            (trace.key, profile.workload.keys) = (None, Keys::None);
-            profile.check()?;
+        if let Some(folder) = path.parent() {
+            profile.resolve_paths(folder);
         }
+        profile.drop_keys_that_trace_lacks(&mut remark)?;
         Ok(profile)
     }
 
-    /// Makes all paths absolute, so that the profile works wherever its text is saved.
-    #[must_use]
-    pub fn with_absolute_paths(mut self) -> Self {
-        let of_runner = RunnerFiles::of_process().map(|files| files.current.clone());
-        self.resolve_paths(of_runner.or_else(|| std::env::current_dir().ok()).as_deref());
-        self
+    /// A trace that `payload` names by its path alone is expected to have a field `key`. If it has none, its messages
+    /// go without keys. A field that `[workload.trace]` names must be there.
+    fn drop_keys_that_trace_lacks(&mut self, remark: &mut dyn FnMut(&str)) -> Result<(), ProfileError> {
+        let Some(trace) = &mut self.workload.trace else { return Ok(()) };
+        if self.source.has("workload", "trace") || !trace.lacks_key() {
+            return Ok(());
+        }
+        remark(&format!(
+            "{} begins without a field `key`, so its messages have no keys",
+            trace.path.display()
+        ));
+        trace.key = None;
+        self.workload.keys = Keys::None;
+        self.check()
     }
 
     /// Whether each shard sees what becomes of its own messages, as with a service. Otherwise any shard may receive them.
-    #[doc(hidden)]
     pub fn shards_follow_own_messages(&self) -> bool {
         self.workload.message.is_some()
-    }
-
-    /// The paths of its payload, message and trace files.
-    #[doc(hidden)]
-    pub fn input_files_mut(&mut self) -> Vec<&mut std::path::PathBuf> {
-        let phases = self.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
-        let users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
-        let mut paths = Vec::new();
-        for payload in phases.chain(users).chain(&mut self.workload.payload) {
-            if let Payload::File { path, .. } = payload {
-                paths.push(path);
-            }
-        }
-        if let Some(trace) = &mut self.workload.trace {
-            paths.push(&mut trace.path);
-        }
-        if let Some(message) = &mut self.workload.message {
-            paths.push(&mut message.path);
-        }
-        paths
-    }
-
-    /// Paths in a profile are relative to its file.
-    fn resolve_paths(&mut self, base: Option<&std::path::Path>) {
-        let Some(base) = base else { return };
-        for path in self.input_files_mut() {
-            *path = base.join(&path);
-        }
-        for (name, subject) in &mut self.subjects {
-            subject_table::resolve_directory(name, subject, base);
-            subject_table::resolve_server_file(subject, base);
-        }
     }
 
     /// The key `workload.stamp`: where a message carries what identifies it.
@@ -452,6 +327,11 @@ impl Profile {
         !self.faults.is_empty()
     }
 
+    /// Whether it has a fault of this kind.
+    pub fn has_fault(&self, kind: FaultKind) -> bool {
+        self.faults.iter().any(|fault| fault.is(kind))
+    }
+
     /// Whether any fault cuts or degrades links between a subject's members.
     pub fn cuts(&self) -> bool {
         self.faults.iter().any(|fault| fault.of_links().is_some())
@@ -462,17 +342,9 @@ impl Profile {
         self.faults.iter().any(|fault| fault.of_disk().is_some() || fault.cuts_power())
     }
 
-    /// Whether any fault needs proxies between members. Disconnecting a container from its network can only isolate
-    /// that one member.
-    #[doc(hidden)]
+    /// Whether any fault needs proxies between members.
     pub fn degrades_links(&self) -> bool {
-        self.faults.iter().any(|fault| {
-            if fault.is(FaultKind::Cut) {
-                matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority))
-            } else {
-                fault.of_links().is_some()
-            }
-        })
+        self.faults.iter().any(ScheduledFault::needs_proxies)
     }
 
     /// Length of a window of the time series in nanoseconds.
@@ -482,21 +354,9 @@ impl Profile {
     }
 
     /// The planned duration of all phases together.
-    pub fn planned_duration(&self) -> std::time::Duration {
-        self.phases.iter().map(|p| p.duration.0).sum()
+    pub fn planned_duration(&self) -> Duration {
+        self.phases.iter().map(|phase| phase.duration.0).sum()
     }
-}
-
-/// Says so if the phase ends before its trace does. The rush may be in the part that nobody sends.
-fn cut_note(phase: &Phase, trace: &Recording) -> Option<String> {
-    let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
-    let due = trace.due_before(clock::nanos(phase.duration.0), pace.speed);
-    let all = trace.len();
-    let whole_s = trace.period_ns(pace.speed).div_ceil(1_000_000_000);
-    (due < all).then(|| {
-        let name = &phase.name;
-        format!("note: phase {name} ends after {due} of the trace's {all} messages; all take a `duration` of {whole_s}s")
-    })
 }
 
 #[cfg(test)]

@@ -9,23 +9,35 @@ use crate::profile::{Consumer, Profile};
 /// What a random draw decides.
 #[derive(Clone, Copy)]
 pub(crate) enum Draw {
+    /// With `Angle`, the time that the work takes.
     Radius,
     Angle,
+    /// Whether the attempt fails.
     Failure,
 }
 
 /// How long the first attempt at a message takes.
 pub(crate) fn first_work(profile: &Profile, seed: u64, message: &Envelope) -> Duration {
-    profile.consumer().map_or(Duration::ZERO, |settings| work(settings, seed, message, 1))
+    match &profile.consumer {
+        Some(settings) => work(settings, seed, message, 1),
+        None => Duration::ZERO,
+    }
 }
 
+/// How long this attempt at a message takes, counted from 1.
 pub(crate) fn work(settings: &Consumer, seed: u64, message: &Envelope, attempt: u32) -> Duration {
-    settings.work.draw([Draw::Radius, Draw::Angle].map(|what| draw(seed, message, attempt, what)))
+    let radius = draw(seed, message, attempt, Draw::Radius);
+    let angle = draw(seed, message, attempt, Draw::Angle);
+    settings.work.draw([radius, angle])
 }
 
 /// A number between 0 and 1 that is the same for every subject. Attempt 0 stands for the message as a whole.
 pub(crate) fn draw(seed: u64, message: &Envelope, attempt: u32, what: Draw) -> f64 {
-    let bits =
-        [message.producer.into(), message.sequence, attempt.into(), what as u64].into_iter().fold(seed, mix);
-    (f64::from((bits >> 32) as u32) + 0.5) / 2_f64.powi(32)
+    let mut hash = seed;
+    for part in [u64::from(message.producer), message.sequence, u64::from(attempt), what as u64] {
+        hash = mix(hash, part);
+    }
+    // The middle of one of 2^32 equal steps, so the result is never 0, whose logarithm is infinite.
+    let step = (hash >> 32) as u32;
+    (f64::from(step) + 0.5) / 2_f64.powi(32)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Shard, mix};
-use crate::profile::{Keys, Recording, Trace};
+use crate::profile::{Keys, Recording};
 
 /// Maps a slot to a key index, reproducibly and without state.
 #[derive(Clone, Debug)]
@@ -16,6 +16,7 @@ pub struct KeyChoice {
 #[derive(Clone, Debug)]
 enum Form {
     None,
+    /// The number of keys.
     Uniform(u32),
     /// Cumulative shares of the keys, ascending to 1.
     Zipf(Arc<[f64]>),
@@ -24,48 +25,49 @@ enum Form {
 
 impl KeyChoice {
     /// The choice for one phase.
-    pub fn new(keys: Keys, trace: Option<&Trace>, seed: u64, shard: Shard) -> Self {
-        Self::of(keys, trace.map(|trace| Arc::new(trace.into())).as_ref(), seed, shard)
-    }
-
-    pub(super) fn of(keys: Keys, trace: Option<&Arc<Recording>>, seed: u64, shard: Shard) -> Self {
+    pub fn new(keys: Keys, trace: Option<&Arc<Recording>>, seed: u64, shard: Shard) -> Self {
         let form = match keys {
             Keys::None => Form::None,
             Keys::Uniform { count } => Form::Uniform(count),
-            Keys::Zipf { count, exponent } => Form::Zipf(cumulative(count, exponent)),
-            Keys::Trace => trace.map_or(Form::None, |trace| Form::Recorded(Arc::clone(trace))),
+            Keys::Zipf { count, exponent } => Form::Zipf(cumulative_zipf_shares(count, exponent)),
+            Keys::Trace => match trace {
+                Some(trace) => Form::Recorded(Arc::clone(trace)),
+                None => Form::None,
+            },
         };
         Self { seed, shard, form }
     }
 
-    /// The key of the shard's slot `n`.
+    /// The index of the key that the shard's slot `n` carries.
     pub fn of_slot(&self, n: u64) -> u32 {
-        let n = n * u64::from(self.shard.of) + u64::from(self.shard.index);
+        let slot = self.shard.slot_in_whole_plan(n);
         match &self.form {
             Form::None => 0,
             Form::Uniform(count) => {
                 // Multiply and shift instead of a remainder: uniform, and needs no division.
-                let high = (u128::from(mix(self.seed, n)) * u128::from(*count)) >> 64;
-                u32::try_from(high).expect("below a 32-bit count")
+                let key = (u128::from(mix(self.seed, slot)) * u128::from(*count)) >> 64;
+                u32::try_from(key).expect("below a 32-bit count")
             }
             Form::Zipf(shares) => {
+                // Draw a number from 0 to 1, and take the first key whose cumulative share exceeds it.
                 #[expect(clippy::cast_precision_loss, reason = "53 bits of a hash are what a double holds")]
-                let at = (mix(self.seed, n) >> 11) as f64 / (1_u64 << 53) as f64;
-                u32::try_from(shares.partition_point(|&share| share <= at)).expect("below a 32-bit count")
+                let draw = (mix(self.seed, slot) >> 11) as f64 / (1_u64 << 53) as f64;
+                let key = shares.partition_point(|&share| share <= draw);
+                u32::try_from(key).expect("below a 32-bit count")
             }
-            Form::Recorded(trace) => trace.key(trace.place_of(n)),
+            Form::Recorded(trace) => trace.key(trace.place_of(slot)),
         }
     }
 }
 
-fn cumulative(count: u32, exponent: f64) -> Arc<[f64]> {
+/// For each key, the share of the messages that have this key or one before it.
+fn cumulative_zipf_shares(count: u32, exponent: f64) -> Arc<[f64]> {
     let mut sum = 0.0;
-    let mut shares: Vec<f64> = (1..=count)
-        .map(|rank| {
-            sum += f64::from(rank).powf(-exponent);
-            sum
-        })
-        .collect();
+    let mut shares = Vec::with_capacity(count as usize);
+    for rank in 1..=count {
+        sum += f64::from(rank).powf(-exponent);
+        shares.push(sum);
+    }
     for share in &mut shares {
         *share /= sum;
     }

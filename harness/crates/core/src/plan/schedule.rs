@@ -8,7 +8,8 @@ use rand_pcg::Pcg64Mcg;
 
 use super::Shard;
 use crate::clock;
-use crate::profile::{RateShape, Recording, Trace};
+use crate::profile::{RateShape, Recording, TracePace};
+use crate::units::Rate;
 
 /// Due times of one shard's slots, as nanoseconds from the phase's start, ascending.
 #[derive(Clone, Debug)]
@@ -26,92 +27,75 @@ enum Form {
     /// Precomputed due times of all shards.
     Listed(Vec<u64>),
     /// A trace's own timestamps, scaled by `speed` and repeated pass after pass.
-    Recorded { trace: Arc<Recording>, speed: f64, count: u64 },
+    Recorded { trace: Arc<Recording>, speed: f64 },
 }
 
 /// A stretch in which the rate goes linearly from one value to another.
 #[derive(Clone, Copy, Debug)]
 struct Piece {
+    /// Counted from the start of the phase.
     start_s: f64,
     length_s: f64,
-    from: f64,
-    to: f64,
-    /// Messages due before it.
-    before: f64,
+    from_per_s: f64,
+    to_per_s: f64,
+    /// How many messages are due in the pieces before it. This need not be a whole number.
+    messages_before: f64,
 }
 
 impl Piece {
-    fn count(&self) -> f64 {
-        (self.from + self.to) / 2.0 * self.length_s
+    /// How many messages of the phase are due up to its end.
+    fn messages_until_end(&self) -> f64 {
+        let mean_per_s = (self.from_per_s + self.to_per_s) / 2.0;
+        self.messages_before + mean_per_s * self.length_s
     }
 
-    /// When the `nth` message of the piece is due, in seconds from the piece's start: the root of
-    /// `from·t + (to − from)·t²/(2·length) = n`, in the form that does not cancel where the ramp is flat.
-    fn due_s(&self, nth: f64) -> f64 {
-        if self.from == self.to {
-            // The same result, without a root and a second division for each message.
-            return (nth / self.from).min(self.length_s);
-        }
-        let slope = (self.to - self.from) / self.length_s;
-        let root = (self.from * self.from + 2.0 * slope * nth).max(0.0).sqrt();
-        (2.0 * nth / (self.from + root)).min(self.length_s)
+    /// When the phase's message number `message`, which is one of this piece, is due. In seconds from the phase's start.
+    fn due_s(&self, message: f64) -> f64 {
+        let nth = message - self.messages_before;
+        let from = self.from_per_s;
+        let within_piece_s = if from == self.to_per_s {
+            // The same result as below, without a root and a second division for each message.
+            nth / from
+        } else {
+            // By the time t, `from·t + slope·t²/2` messages are due. This solves for t, in the form that does not cancel
+            // where the ramp is flat.
+            let slope = (self.to_per_s - from) / self.length_s;
+            let root = (from * from + 2.0 * slope * nth).max(0.0).sqrt();
+            2.0 * nth / (from + root)
+        };
+        self.start_s + within_piece_s.min(self.length_s)
     }
 }
 
 impl Schedule {
-    /// The schedule of `shard` for a rate over `span`; Poisson arrivals where a seed is given.
+    /// The schedule of `shard` for a rate over `span`. With a `poisson_seed` the gaps are random, and otherwise even.
     ///
     /// # Panics
     /// When the rate refers to a trace that is not given; profiles are validated against that.
     pub fn new(
         rate: &RateShape,
         span: Duration,
-        poisson: Option<u64>,
-        trace: Option<&Trace>,
-        shard: Shard,
-    ) -> Self {
-        Self::of(rate, span, poisson, trace.map(|trace| Arc::new(trace.into())).as_ref(), shard)
-    }
-
-    pub(super) fn of(
-        rate: &RateShape,
-        span: Duration,
-        poisson: Option<u64>,
+        poisson_seed: Option<u64>,
         trace: Option<&Arc<Recording>>,
         shard: Shard,
     ) -> Self {
-        let form = match rate {
-            RateShape::Trace(pace) => {
-                let trace = Arc::clone(trace.expect("validated: the rate's trace is there"));
-                let count = replayed(&trace, pace.speed, pace.repeat, span);
-                Form::Recorded { trace, speed: pace.speed, count }
+        if let RateShape::Trace(pace) = rate {
+            let trace = Arc::clone(trace.expect("validated: the rate's trace is there"));
+            let slots = shard.share(count_replayed(&trace, *pace, span));
+            return Self { form: Form::Recorded { trace, speed: pace.speed }, shard, slots, span };
+        }
+        let pieces = linear_pieces(rate, span);
+        match poisson_seed {
+            Some(seed) => {
+                let due_times = draw_poisson_arrivals(&pieces, span, seed);
+                let slots = shard.share(due_times.len() as u64);
+                Self { form: Form::Listed(due_times), shard, slots, span }
             }
-            shape => {
-                let pieces = pieces(shape, span);
-                match poisson {
-                    Some(seed) => Form::Listed(draw(&pieces, span, seed)),
-                    None => Form::Pieces(pieces),
-                }
+            None => {
+                let slots = shard.share(count_even_arrivals(&pieces));
+                Self { form: Form::Pieces(pieces), shard, slots, span }
             }
-        };
-        let all = match &form {
-            #[expect(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                reason = "positive, and bounded by a billion a second for a week"
-            )]
-            Form::Pieces(pieces) => {
-                // A message is due at the very start, however low the rate. A message at the very end belongs to the
-                // next phase, even if rounding puts the end slightly late.
-                let total = pieces.last().map_or(0.0, |p| p.before + p.count());
-                if total == 0.0 { 0 } else { (total * (1.0 - 1e-14) - 1e-6).ceil().max(1.0) as u64 }
-            }
-            Form::Listed(due) => due.len() as u64,
-            Form::Recorded { count, .. } => *count,
-        };
-        let (index, of) = (u64::from(shard.index), u64::from(shard.of));
-        let slots = if all > index { (all - index - 1) / of + 1 } else { 0 };
-        Self { form, shard, slots, span }
+        }
     }
 
     /// How many slots this shard has.
@@ -125,11 +109,16 @@ impl Schedule {
             return self.slots;
         }
         let length_ns = clock::nanos(length);
-        // Due times ascend.
-        let (mut low, mut high) = (0, self.slots);
+        // Due times ascend, so a binary search finds the first slot that is due later.
+        let mut low = 0;
+        let mut high = self.slots;
         while low < high {
             let middle = low + (high - low) / 2;
-            if self.due_ns(middle) < length_ns { low = middle + 1 } else { high = middle }
+            if self.due_ns(middle) < length_ns {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
         }
         low
     }
@@ -141,100 +130,119 @@ impl Schedule {
 
     /// When the shard's slot `n` is due, in nanoseconds from the phase's start.
     pub fn due_ns(&self, n: u64) -> u64 {
-        let n = n * u64::from(self.shard.of) + u64::from(self.shard.index);
+        let slot = self.shard.slot_in_whole_plan(n);
         match &self.form {
-            Form::Listed(due) => {
-                usize::try_from(n).ok().and_then(|n| due.get(n)).copied().unwrap_or(u64::MAX)
+            Form::Listed(due_times) => {
+                let index = usize::try_from(slot).unwrap_or(usize::MAX);
+                // A slot beyond the list is never due.
+                due_times.get(index).copied().unwrap_or(u64::MAX)
             }
-            Form::Recorded { trace, speed, .. } => {
-                let pass = n / trace.len() as u64;
-                trace
-                    .due_ns(trace.place_of(n), *speed)
-                    .saturating_add(pass.saturating_mul(trace.period_ns(*speed)))
+            Form::Recorded { trace, speed } => {
+                let whole_passes = slot / trace.len() as u64;
+                let start_of_pass_ns = whole_passes.saturating_mul(trace.period_ns(*speed));
+                start_of_pass_ns.saturating_add(trace.due_ns(trace.place_of(slot), *speed))
             }
             Form::Pieces(pieces) => {
-                #[expect(clippy::cast_precision_loss, reason = "exact below 2^53 messages")]
-                let n = n as f64;
-                let piece = &pieces[pieces.partition_point(|p| p.before <= n).saturating_sub(1)];
-                let due_s = piece.start_s + piece.due_s(n - piece.before);
-                #[expect(
-                    clippy::cast_possible_truncation,
-                    clippy::cast_sign_loss,
-                    reason = "positive, and a week in nanoseconds is below 2^50"
-                )]
-                // `round` would be a call into the C library.
-                let due_ns = (due_s * 1e9 + 0.5) as u64;
-                due_ns
+                let message = slot as f64;
+                let pieces_begun = pieces.partition_point(|piece| piece.messages_before <= message);
+                let piece = &pieces[pieces_begun.saturating_sub(1)];
+                // Adding a half rounds to the nearest. `round` would be a call into the C library.
+                truncate(piece.due_s(message) * 1e9 + 0.5)
             }
         }
     }
 }
 
-fn pieces(shape: &RateShape, span: Duration) -> Vec<Piece> {
-    let span_s = span.as_secs_f64();
-    let stretches: Vec<(f64, f64, f64)> = match shape {
-        RateShape::Constant(rate) => vec![(span_s, rate.get(), rate.get())],
-        RateShape::Ramp { from, to } => vec![(span_s, from.get(), to.get())],
-        RateShape::Steps(steps) => {
-            #[expect(clippy::cast_precision_loss, reason = "a handful of steps")]
-            let each = span_s / steps.len() as f64;
-            steps.iter().map(|rate| (each, rate.get(), rate.get())).collect()
-        }
-        RateShape::Spike { base, peak, at, lasts } => {
-            let (at, lasts) = (at.0.as_secs_f64(), lasts.0.as_secs_f64());
-            vec![
-                (at, base.get(), base.get()),
-                (lasts, peak.get(), peak.get()),
-                (span_s - at - lasts, base.get(), base.get()),
-            ]
-        }
-        RateShape::Trace(_) => Vec::new(),
-    };
-    let (mut start_s, mut before) = (0.0, 0.0);
-    stretches
-        .into_iter()
-        .filter(|(length, ..)| *length > 0.0)
-        .map(|(length_s, from, to)| {
-            let piece = Piece { start_s, length_s, from, to, before };
-            start_s += length_s;
-            before += piece.count();
-            piece
-        })
-        .collect()
+#[inline]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "counts and times are positive, and a week in nanoseconds is below 2^50"
+)]
+fn truncate(number: f64) -> u64 {
+    number as u64
 }
 
-/// Draws a Poisson process with the pieces' rate: unit-rate arrivals in cumulative count, mapped back to time.
-fn draw(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64> {
+/// Cuts a rate over `span` into pieces of linear rate, in time order. A trace has none.
+fn linear_pieces(shape: &RateShape, span: Duration) -> Vec<Piece> {
+    let span_s = span.as_secs_f64();
+    let mut pieces = Vec::new();
+    match shape {
+        RateShape::Constant(rate) => append_piece(&mut pieces, span_s, *rate, *rate),
+        RateShape::Ramp { from, to } => append_piece(&mut pieces, span_s, *from, *to),
+        RateShape::Steps(steps) => {
+            let step_s = span_s / steps.len() as f64;
+            for rate in steps {
+                append_piece(&mut pieces, step_s, *rate, *rate);
+            }
+        }
+        RateShape::Spike { base, peak, at, lasts } => {
+            let before_s = at.0.as_secs_f64();
+            let spike_s = lasts.0.as_secs_f64();
+            append_piece(&mut pieces, before_s, *base, *base);
+            append_piece(&mut pieces, spike_s, *peak, *peak);
+            append_piece(&mut pieces, span_s - before_s - spike_s, *base, *base);
+        }
+        RateShape::Trace(_) => {}
+    }
+    pieces
+}
+
+/// Adds a piece that begins where the last one ends, unless it would take no time.
+fn append_piece(pieces: &mut Vec<Piece>, length_s: f64, from: Rate, to: Rate) {
+    if length_s <= 0.0 {
+        return;
+    }
+    let start_s = pieces.last().map_or(0.0, |last| last.start_s + last.length_s);
+    let messages_before = expected_messages(pieces);
+    pieces.push(Piece { start_s, length_s, from_per_s: from.get(), to_per_s: to.get(), messages_before });
+}
+
+/// The integral of the rate over all pieces.
+fn expected_messages(pieces: &[Piece]) -> f64 {
+    pieces.last().map_or(0.0, Piece::messages_until_end)
+}
+
+/// How many messages are due in the pieces, if the first is due at the very start and the gaps are even.
+fn count_even_arrivals(pieces: &[Piece]) -> u64 {
+    let expected = expected_messages(pieces);
+    if expected == 0.0 {
+        return 0;
+    }
+    // A message at the very end belongs to the next phase, even if rounding puts the end slightly late.
+    let just_below = expected * (1.0 - 1e-14) - 1e-6;
+    truncate(just_below.ceil()).max(1)
+}
+
+/// The due times of a Poisson process with the pieces' rate, in nanoseconds.
+///
+/// With even gaps, the messages number 0, 1, 2, … are due. Here the number grows by a random step whose mean is 1.
+fn draw_poisson_arrivals(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64> {
     let mut random = Pcg64Mcg::seed_from_u64(seed);
-    let total = pieces.last().map_or(0.0, |p| p.before + p.count());
-    let mut due = Vec::new();
-    let mut at = 0.0;
-    let mut piece = 0;
+    let expected = expected_messages(pieces);
+    let mut due_times = Vec::new();
+    let mut message = 0.0;
+    let mut current = 0;
     loop {
         // 1 - u is in (0, 1], so the logarithm is finite.
-        at -= (1.0 - random.random::<f64>()).ln();
-        if at >= total {
-            return due;
+        let exponential_step = -(1.0 - random.random::<f64>()).ln();
+        message += exponential_step;
+        if message >= expected {
+            return due_times;
         }
-        while piece + 1 < pieces.len() && pieces[piece + 1].before <= at {
-            piece += 1;
+        while pieces.get(current + 1).is_some_and(|next| next.messages_before <= message) {
+            current += 1;
         }
-        let p = &pieces[piece];
-        let due_s = (p.start_s + p.due_s(at - p.before)).min(span.as_secs_f64());
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "positive, and a week in nanoseconds is below 2^50"
-        )]
-        due.push((due_s * 1e9) as u64);
+        let due_s = pieces[current].due_s(message).min(span.as_secs_f64());
+        due_times.push(truncate(due_s * 1e9));
     }
 }
 
-/// How many messages of a trace at `speed` are due within `span`. With `repeat`, the trace loops.
-fn replayed(trace: &Recording, speed: f64, repeat: bool, span: Duration) -> u64 {
+/// How many messages of a trace are due within `span`.
+fn count_replayed(trace: &Recording, pace: TracePace, span: Duration) -> u64 {
     let span_ns = clock::nanos(span);
-    let period = trace.period_ns(speed);
-    // Every record of a complete pass is due within the span.
-    let passes = if repeat { span_ns / period } else { 0 };
-    passes * trace.len() as u64 + trace.due_before(span_ns - passes * period, speed) as u64
+    let pass_ns = trace.period_ns(pace.speed);
+    let whole_passes = if pace.repeat { span_ns / pass_ns } else { 0 };
+    let in_last_pass = trace.due_before(span_ns - whole_passes * pass_ns, pace.speed);
+    whole_passes * trace.len() as u64 + in_last_pass as u64
 }

@@ -78,6 +78,7 @@ fn poisson_arrivals_have_the_rate_the_spread_and_the_seed() {
 fn a_trace_is_replayed_scaled_and_looped() {
     let record = |at_ns| crate::profile::TraceRecord { at_ns, key: 0, body: Bytes::new() };
     let trace = Trace { keys: vec![Bytes::new()], records: vec![record(0), record(1_000), record(4_000)] };
+    let trace = Arc::new(Recording::from(&trace));
     let replay = |speed, repeat, ns| {
         let shape = RateShape::Trace(TracePace { speed, repeat });
         let s = Schedule::new(&shape, Duration::from_nanos(ns), None, Some(&trace), Shard::WHOLE);
@@ -105,9 +106,9 @@ fn zipf_keys_have_the_expected_skew() {
 fn json_bodies_are_json_of_the_right_size() {
     let payload = Payload::Json { size: crate::units::Size(300) };
     let bodies = Bodies::new(&payload, None, 1).unwrap();
-    assert_eq!(bodies.max_message_bytes(), 300);
+    assert_eq!(bodies.body(0).len() + crate::envelope::LEN, 300);
     for n in 0..64 {
-        serde_json::from_slice::<serde_json::Value>(bodies.of_slot(n)).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&bodies.body(n)).unwrap();
     }
 }
 
@@ -128,8 +129,8 @@ fn a_batch_of_a_mebibyte_holds_no_body_twice() {
 fn compressible_bodies_have_the_configured_share_of_zeros() {
     let payload = Payload::Random { size: crate::units::Size(1_048), random_ratio: 0.25 };
     let bodies = Bodies::new(&payload, None, 1).unwrap();
-    assert!(bodies.of_slot(0)[250..].iter().all(|&b| b == 0));
-    assert!(bodies.of_slot(0)[..250].iter().filter(|&&b| b == 0).count() < 20);
+    assert!(bodies.body(0)[250..].iter().all(|&b| b == 0));
+    assert!(bodies.body(0)[..250].iter().filter(|&&b| b == 0).count() < 20);
 }
 
 #[test]
@@ -154,7 +155,8 @@ fn a_phase_may_have_a_payload_and_a_choice_of_keys_of_its_own() {
     "#;
     let plan = Plan::new(&Profile::parse(text, "test").unwrap(), 1, Shard::WHOLE).unwrap();
     assert_eq!(plan.keys.len(), 100);
-    let sizes: Vec<_> = plan.phases.iter().map(|phase| phase.bodies.max_message_bytes()).collect();
+    let sizes: Vec<_> =
+        plan.phases.iter().map(|phase| phase.bodies.body(0).len() + crate::envelope::LEN).collect();
     assert_eq!(sizes, [256, 64 << 10]);
     let highest = |phase: &PhasePlan| (0..1_000).map(|slot| phase.keys.of_slot(slot)).max();
     assert!(highest(&plan.phases[0]) > Some(90) && highest(&plan.phases[1]) == Some(9));

@@ -13,11 +13,11 @@ pub(crate) struct BehindWatch {
     is_on: bool,
     /// The least so far. A far server or the consumers' work adds as much to every phase.
     usual_late_ns: Option<Nanos>,
+    /// The messages that were acknowledged up to the end of the last phase.
     acknowledged: u64,
 }
 
 impl Profile {
-    #[doc(hidden)]
     pub fn set_stop_when_behind(&mut self, stops: bool) {
         self.stop_when_behind = stops;
     }
@@ -39,7 +39,9 @@ impl BehindWatch {
     /// have not arrived yet.
     pub(crate) fn ends_trial(&mut self, phase: &Phase, late_ns: Option<Nanos>) -> bool {
         let allowed_ns = self.usual_late_ns.unwrap_or(0) + clock::nanos(phase.duration.0) / LENGTH_DIVISOR;
-        self.usual_late_ns = self.usual_late_ns.into_iter().chain(late_ns).min();
+        if let Some(late_ns) = late_ns {
+            self.usual_late_ns = Some(self.usual_late_ns.unwrap_or(late_ns).min(late_ns));
+        }
         let is_judged = self.is_on && phase.measured && phase.model == Model::Open;
         is_judged && late_ns.is_none_or(|late_ns| late_ns > allowed_ns)
     }
@@ -52,7 +54,7 @@ mod tests {
     /// The index of the phase that ends a trial: a warm-up, and then phases of a second.
     fn last_phase(stops: bool, late_ms: [Option<u64>; 3]) -> Option<usize> {
         let mut profile = Profile::load("standard", |_| ()).unwrap();
-        profile.set_stop_when_behind(stops);
+        profile.stop_when_behind = stops;
         let mut watch = BehindWatch::new(&profile);
         let mut phases = profile.phases.iter().zip(late_ms);
         phases.position(|(phase, late_ms)| watch.ends_trial(phase, late_ms.map(|ms| ms * 1_000_000)))

@@ -42,5 +42,5 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// The text of a built-in profile.
 pub fn text(name: &str) -> Option<&'static str> {
-    ALL.into_iter().find(|(n, _)| *n == name).map(|(_, text)| text)
+    ALL.into_iter().find(|(known, _)| *known == name).map(|(_, text)| text)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Profile;
+use super::validate::Rules;
 use crate::units::Span;
 
 mod event;
@@ -71,24 +72,33 @@ impl Consumer {
 
     /// The mean number of attempts for a message.
     pub fn mean_attempts(&self) -> f64 {
-        let chances = std::iter::successors(Some(1.0), |chance| Some(chance * self.fail.get()));
-        let usual: f64 = chances.take(self.max_attempts as usize).sum();
-        usual + self.always_fail.get() * (f64::from(self.max_attempts) - usual)
+        // An attempt takes place if all before it have failed.
+        let mut usual_attempts = 0.0;
+        let mut chance_of_attempt = 1.0;
+        for _ in 0..self.max_attempts {
+            usual_attempts += chance_of_attempt;
+            chance_of_attempt *= self.fail.get();
+        }
+        // A message that always fails takes all attempts.
+        usual_attempts + self.always_fail.get() * (f64::from(self.max_attempts) - usual_attempts)
     }
 
+    /// Whether an attempt can fail.
     pub(crate) fn fails(&self) -> bool {
         self.fail.get() > 0.0 || self.always_fail.get() > 0.0 || self.has_failing_handler
     }
 
     /// What keeps these consumers in one process, and why.
-    #[doc(hidden)]
     pub fn needs_one_shard(&self) -> Option<&'static str> {
-        let reasons = [
-            (self.fails(), "jobs that fail: one process counts a message's attempts"),
-            (!self.delay.0.is_zero(), "a `delay`: one clock tells whether a message came early"),
-            (!self.events.is_empty(), "the consumers' events: one process sees their pauses"),
-        ];
-        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        if self.fails() {
+            Some("jobs that fail: one process counts a message's attempts")
+        } else if !self.delay.0.is_zero() {
+            Some("a `delay`: one clock tells whether a message came early")
+        } else if !self.events.is_empty() {
+            Some("the consumers' events: one process sees their pauses")
+        } else {
+            None
+        }
     }
 
     pub(crate) fn has_event(&self, kind: EventKind) -> bool {
@@ -108,7 +118,6 @@ impl Profile {
     }
 
     /// Leaves `consumer.work` to a user's function, which `may_fail` a job for good.
-    #[doc(hidden)]
     pub fn use_handler(&mut self, may_fail: bool) {
         let consumer = self.consumer.get_or_insert_default();
         consumer.work = Consumer::default().work;
@@ -117,27 +126,34 @@ impl Profile {
 
     /// The most messages a second that the workers of all shards at the start can finish; `None` if work takes no time.
     pub fn worker_limit_per_s(&self) -> Option<f64> {
-        let consumer = self.consumer().filter(|consumer| !consumer.work.mean().is_zero())?;
-        let consumers: f64 =
-            [self.workload.topics, self.workload.consumers, self.shards].map(f64::from).iter().product();
-        let each_s = consumer.work.mean().as_secs_f64() * consumer.mean_attempts();
-        Some(consumers * f64::from(consumer.concurrency) / each_s)
+        let consumer = self.consumer.as_ref()?;
+        let work = consumer.work.mean();
+        if work.is_zero() {
+            return None;
+        }
+        let consumers =
+            f64::from(self.workload.topics) * f64::from(self.workload.consumers) * f64::from(self.shards);
+        let workers = consumers * f64::from(consumer.concurrency);
+        let seconds_per_message = work.as_secs_f64() * consumer.mean_attempts();
+        Some(workers / seconds_per_message)
     }
 
     /// Gives a single shard the workers of all, for a subject that only one process can load.
-    #[doc(hidden)]
     pub fn gather_workers(&mut self) {
-        let Some(consumer) = self.consumer.as_mut().filter(|_| self.shards > 1) else { return };
-        let of_all = |each: u32| each.saturating_mul(self.shards.into()).min(PREFETCH_MAX);
-        (consumer.concurrency, consumer.prefetch) =
-            (of_all(consumer.concurrency), Some(of_all(consumer.prefetch())));
+        let Some(consumer) = &mut self.consumer else { return };
+        if self.shards <= 1 {
+            return;
+        }
+        let shards = u32::from(self.shards);
+        // The default prefetch follows from the concurrency, so it is read before that changes.
+        consumer.prefetch = Some(consumer.prefetch().saturating_mul(shards).min(PREFETCH_MAX));
+        consumer.concurrency = consumer.concurrency.saturating_mul(shards).min(PREFETCH_MAX);
         self.shards = 1;
     }
 
     /// Removes the faults and the consumers' events, for a load with other phases.
-    #[doc(hidden)]
     pub fn clear_timeline(&mut self) {
-        self.set_timeline(Vec::new());
+        self.faults.clear();
         if let Some(consumer) = &mut self.consumer {
             consumer.events.clear();
         }
@@ -145,55 +161,65 @@ impl Profile {
 
     /// The queues of a trial: one for each topic, and then one for dead letters if consumers fail.
     pub fn queues(&self) -> u16 {
-        self.workload.topics.saturating_add(self.consumer().is_some_and(Consumer::fails).into())
+        let has_dead_letters = self.consumer.as_ref().is_some_and(Consumer::fails);
+        self.workload.topics.saturating_add(u16::from(has_dead_letters))
     }
 
-    #[doc(hidden)]
+    /// Whether a consumer event keeps a snapshot of the database open.
     pub fn has_long_transaction(&self) -> bool {
-        self.consumer().is_some_and(|consumer| consumer.has_event(EventKind::LongTransaction))
+        self.consumer.as_ref().is_some_and(|consumer| consumer.has_event(EventKind::LongTransaction))
     }
 }
 
-/// Validates `[consumer]`. `check` takes whether a rule holds, the key's path, and the error message.
-pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
-    let Some(consumer) = profile.consumer() else { return };
-    let at = |key| ["consumer", key];
+/// Checks the table `[consumer]`, if there is one.
+pub(super) fn check(profile: &Profile, rules: &mut Rules) {
+    let Some(consumer) = &profile.consumer else { return };
     if let Some(reason) = consumer.needs_one_shard() {
-        check(profile.shards == 1, &["shards"], &format!("must be 1 with {reason}"));
+        rules.require(profile.shards == 1, &["shards"], &format!("must be 1 with {reason}"));
     }
-    check(
+    rules.require(
         profile.users.is_empty(),
         &["consumer"],
         "does not go with users: a pipeline has its own processor",
     );
-    check((1..=PREFETCH_MAX).contains(&consumer.concurrency), &at("concurrency"), "must be 1 to 65535");
-    check(
-        (consumer.concurrency..=PREFETCH_MAX).contains(&consumer.prefetch()),
-        &at("prefetch"),
-        &format!(
-            "must be {} (the concurrency) to 65535, since it includes the messages in work",
-            consumer.concurrency
-        ),
+
+    let concurrency = consumer.concurrency;
+    rules.require(
+        (1..=PREFETCH_MAX).contains(&concurrency),
+        &["consumer", "concurrency"],
+        "must be 1 to 65535",
     );
-    check((1..=100).contains(&consumer.max_attempts), &at("max_attempts"), "must be 1 to 100");
+    rules.require(
+        (concurrency..=PREFETCH_MAX).contains(&consumer.prefetch()),
+        &["consumer", "prefetch"],
+        &format!("must be {concurrency} (the concurrency) to 65535, since it includes the messages in work"),
+    );
+    rules.require(
+        (1..=100).contains(&consumer.max_attempts),
+        &["consumer", "max_attempts"],
+        "must be 1 to 100",
+    );
+
+    let deadline = profile.drain_deadline;
     for (key, wait) in
         [("work", consumer.work.p99()), ("backoff", consumer.backoff), ("delay", consumer.delay)]
     {
-        check(
-            wait.0 < profile.drain_deadline.0,
-            &at(key),
+        rules.require(
+            wait < deadline,
+            &["consumer", key],
             &format!(
-                "must be shorter than the drain_deadline ({}), or the last messages are never done",
-                profile.drain_deadline
+                "must be shorter than the drain_deadline ({deadline}), or the last messages are never done"
             ),
         );
     }
-    check(
-        !consumer.fails() || profile.workload.groups == 1,
-        &["workload", "groups"],
-        "must be 1 with consumers that fail: a trial has one dead-letter queue",
-    );
-    event::rules(profile, consumer, check);
+    if consumer.fails() {
+        rules.require(
+            profile.workload.groups == 1,
+            &["workload", "groups"],
+            "must be 1 with consumers that fail: a trial has one dead-letter queue",
+        );
+    }
+    event::check(profile, consumer, rules);
 }
 
 #[cfg(test)]

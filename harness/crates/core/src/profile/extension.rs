@@ -17,6 +17,8 @@ use crate::units::Span;
 const EXTENSION_MAX: Duration = Duration::from_secs(20 * 60);
 /// The phase that goes on with the last rate of one whose rate changes. Records have this name.
 const EXTENSION_PHASE: &str = "overtime";
+/// As the `last_phase` of an order, this lets the last phase run to its planned end.
+const CANNOT_BE_EXTENDED: Duration = Duration::MAX;
 
 /// Tells a trial that its faults are over.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,23 +61,23 @@ impl LoadEnd {
 
 impl Profile {
     /// Whether a fault takes as long as several servers need, one after the other.
-    #[doc(hidden)]
     pub fn has_rolling_fault(&self) -> bool {
         self.faults.iter().any(ScheduledFault::is_rolling)
     }
 
-    /// Makes the load go on until an [`EndOrder`] comes, and returns the `last_phase` for that order. A trace and
-    /// simulated users cannot go on, and end as planned.
-    #[doc(hidden)]
+    /// Makes the load go on until the runner orders its end. Returns how long the last phase must last in any case,
+    /// which the runner puts into that order. A trace and simulated users cannot go on, and end as planned.
     pub fn extend_load(&mut self) -> Duration {
-        let Some(last) = self.phases.last_mut().filter(|_| self.users.is_empty()) else {
-            return Duration::MAX;
-        };
-        let planned = last.duration.0;
+        if !self.users.is_empty() {
+            return CANNOT_BE_EXTENDED;
+        }
+        let Some(last) = self.phases.last_mut() else { return CANNOT_BE_EXTENDED };
         let last_rate = match &last.rate {
             // Poisson arrivals are drawn in advance, and so many would fill the memory.
             Some(RateShape::Constant(rate)) if last.arrivals == Arrivals::Poisson => Some(*rate),
+            // The last phase itself goes on.
             None | Some(RateShape::Constant(_)) => {
+                let planned = last.duration.0;
                 last.duration = Span(planned + EXTENSION_MAX);
                 return planned;
             }
@@ -83,7 +85,9 @@ impl Profile {
             Some(RateShape::Steps(steps)) => steps.last().copied(),
             Some(RateShape::Trace(_)) => None,
         };
-        let Some(rate) = last_rate else { return Duration::MAX };
+
+        // A further phase goes on at the last rate. It is left out if the faults end in time.
+        let Some(rate) = last_rate else { return CANNOT_BE_EXTENDED };
         let extension = Phase {
             name: EXTENSION_PHASE.to_owned(),
             rate: Some(RateShape::Constant(rate)),
@@ -94,7 +98,7 @@ impl Profile {
             ..last.clone()
         };
         if self.phases.iter().any(|phase| phase.name == extension.name) {
-            return Duration::MAX;
+            return CANNOT_BE_EXTENDED;
         }
         self.phases.push(extension);
         Duration::ZERO

@@ -69,7 +69,6 @@ impl FaultKind {
     }
 
     /// The kind that a trial records.
-    #[doc(hidden)]
     pub fn recorded(self) -> queuebench_model::FaultKind {
         use queuebench_model::FaultKind as Recorded;
         match self {
@@ -91,7 +90,7 @@ impl FaultKind {
         }
     }
 
-    #[doc(hidden)]
+    /// What it does to the links between members, if anything.
     pub fn of_links(self) -> Option<LinkFault> {
         match self {
             Self::Cut => Some(LinkFault::Cut),
@@ -101,7 +100,7 @@ impl FaultKind {
         }
     }
 
-    #[doc(hidden)]
+    /// What it does to a running server's disk, if anything.
     pub fn of_disk(self) -> Option<DiskFault> {
         match self {
             Self::SlowDisk(delay) => Some(DiskFault::Slow(delay)),
@@ -112,12 +111,12 @@ impl FaultKind {
         }
     }
 
-    #[doc(hidden)]
+    /// Whether the server's unflushed writes are lost.
     pub fn cuts_power(self) -> bool {
         matches!(self, Self::PowerCut | Self::TornPowerCut)
     }
 
-    #[doc(hidden)]
+    /// Whether it hits a client and no server.
     pub fn hits_client(self) -> bool {
         matches!(self, Self::KillConsumer | Self::KillProducer)
     }
@@ -168,14 +167,17 @@ impl Serialize for FaultTarget {
 
 impl<'de> Deserialize<'de> for FaultTarget {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let servers = Server::ALL.into_iter().filter(|server| !server.has_members());
-        let all = servers.map(Self::Server).chain(Self::MEMBERS);
+        // The members of a store are named by their role, and the servers of a queue by their kind.
+        let brokers = Server::ALL.into_iter().filter(|server| !server.has_members());
+        let targets: Vec<Self> = brokers.map(Self::Server).chain(Self::MEMBERS).collect();
+
         let word = String::deserialize(deserializer)?;
         let name = queuebench_queue::names::canonical(word.strip_prefix("cluster-").unwrap_or(&word));
-        all.clone().find(|target| target.name() == name).ok_or_else(|| {
-            let known = all.map(|target| format!("`{}`", target.name())).collect::<Vec<_>>().join(", ");
-            D::Error::custom(format!("unknown variant `{word}`, expected one of {known}"))
-        })
+        if let Some(target) = targets.iter().find(|target| target.name() == name) {
+            return Ok(*target);
+        }
+        let known: Vec<_> = targets.iter().map(|target| format!("`{}`", target.name())).collect();
+        Err(D::Error::custom(format!("unknown variant `{word}`, expected one of {}", known.join(", "))))
     }
 }
 

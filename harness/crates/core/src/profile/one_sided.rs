@@ -1,10 +1,10 @@
 //! Loads that only publish (`groups = 0`), and phases that only consume (`rate = "0/s"`).
 
-use super::{Consumers, Phase, Profile, RateShape, Workload};
+use super::validate::Rules;
+use super::{Consumers, FaultKind, Phase, Profile, RateShape, Workload};
 
 impl Workload {
     /// The groups that read each topic. In a load that only publishes, one does so after the load.
-    #[doc(hidden)]
     pub fn reading_groups(&self) -> u16 {
         self.groups.max(1)
     }
@@ -12,13 +12,11 @@ impl Workload {
 
 impl Phase {
     /// Whether its rate is zero.
-    #[doc(hidden)]
     pub fn only_consumes(&self) -> bool {
         matches!(self.rate, Some(RateShape::Constant(rate)) if rate.get() == 0.0)
     }
 }
 
-#[doc(hidden)]
 impl Profile {
     /// Whether consumers receive during this phase.
     pub fn consumes_in(&self, phase: &Phase) -> bool {
@@ -31,7 +29,9 @@ impl Profile {
     pub fn with_final_reader(mut self) -> Self {
         if self.workload.groups == 0 {
             self.workload.groups = 1;
-            self.phases.iter_mut().for_each(|phase| phase.consumers = Consumers::Absent);
+            for phase in &mut self.phases {
+                phase.consumers = Consumers::Absent;
+            }
             // Reading takes about as long as writing, at worst.
             self.drain_deadline.0 += self.planned_duration();
         }
@@ -39,17 +39,25 @@ impl Profile {
     }
 }
 
-pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
+/// Checks a load without groups, and each phase with a rate of 0.
+pub(super) fn check(profile: &Profile, rules: &mut Rules) {
     if profile.workload.groups == 0 {
-        let groups = ["workload", "groups"];
-        check(profile.consumer().is_none(), &groups, "must be at least 1 with [consumer] or --work");
-        let hits_consumer = profile.timeline().iter().any(|fault| fault.is(super::FaultKind::KillConsumer));
-        check(!hits_consumer, &groups, "must be at least 1 with a fault that kills a consumer");
+        let path = ["workload", "groups"];
+        if profile.consumer.is_some() {
+            rules.refuse(&path, "must be at least 1 with [consumer] or --work");
+        }
+        if profile.has_fault(FaultKind::KillConsumer) {
+            rules.refuse(&path, "must be at least 1 with a fault that kills a consumer");
+        }
     }
-    for (position, _) in profile.phases.iter().enumerate().filter(|(_, phase)| phase.only_consumes()) {
-        let rate = ["phase", &position.to_string(), "rate"];
-        let has_messages = profile.phases[..position].iter().any(|earlier| !earlier.only_consumes());
-        check(has_messages, &rate, "can be 0 only after a phase that sends the messages to consume");
-        check(profile.workload.groups > 0, &rate, "can be 0 only in a load with a group");
+    let mut has_sent = false;
+    for (index, phase) in profile.phases.iter().enumerate() {
+        if phase.only_consumes() {
+            let path = ["phase", &index.to_string(), "rate"];
+            rules.require(has_sent, &path, "can be 0 only after a phase that sends the messages to consume");
+            rules.require(profile.workload.groups > 0, &path, "can be 0 only in a load with a group");
+        } else {
+            has_sent = true;
+        }
     }
 }

@@ -15,23 +15,33 @@ pub(super) const SLACK_MAX: Duration = Duration::from_millis(10);
 /// measurements.
 const GROUP_MIN: u32 = 5;
 
+/// How long a message may wait for others, and at which rates.
+struct Slack {
+    wait: Duration,
+    /// The rate above which messages wait. `None` if that follows from `wait`.
+    above: Option<Rate>,
+}
+
 impl Profile {
     /// How long a message of an open phase may wait after its due time, so that one wake-up sends several. The wait
     /// counts in its latency. The default depends on what a wake-up costs on this machine, and the first call measures that.
     pub fn pacing_slack(&self) -> Duration {
-        self.slack().0
+        self.slack().wait
     }
 
-    /// The slack, and the rate above which it applies unless that follows from the slack.
-    fn slack(&self) -> (Duration, Option<Rate>) {
-        match (self.pacing_slack, self.pacing) {
-            (Some(slack), _) => (slack.0, self.pacing_slack_above),
-            (None, Pacing::Spin) => (Duration::ZERO, None),
-            (None, Pacing::Sleep) => {
-                let per_s = groups_pay_above_per_s(clock::wake_up_cost());
-                let above = self.pacing_slack_above.unwrap_or(Rate::per_second(per_s.into()));
-                (Duration::from_secs(GROUP_MIN.into()) / per_s, Some(above))
-            }
+    /// The slack that the profile gives, or else the default for this machine.
+    fn slack(&self) -> Slack {
+        if let Some(Span(wait)) = self.pacing_slack {
+            return Slack { wait, above: self.pacing_slack_above };
+        }
+        if self.pacing == Pacing::Spin {
+            return Slack { wait: Duration::ZERO, above: None };
+        }
+        let per_s = groups_pay_above_per_s(clock::wake_up_cost());
+        Slack {
+            // At that rate, `GROUP_MIN` messages become due within this time.
+            wait: Duration::from_secs(GROUP_MIN.into()) / per_s,
+            above: Some(self.pacing_slack_above.unwrap_or(Rate::per_second(per_s.into()))),
         }
     }
 
@@ -42,30 +52,34 @@ impl Profile {
         reason = "a rate is positive, and the cast saturates"
     )]
     pub(crate) fn pacing_facts(&self) -> PacingFacts {
-        let (slack, above) = self.slack();
-        PacingFacts::new(self.pacing == Pacing::Spin, slack, above.map(|rate| rate.get().ceil() as u64))
+        let slack = self.slack();
+        let above_per_s = slack.above.map(|rate| rate.get().ceil() as u64);
+        PacingFacts::new(self.pacing == Pacing::Spin, slack.wait, above_per_s)
     }
 
     /// Replaces the default by its value in this process. Each shard would otherwise measure it anew.
-    #[doc(hidden)]
     pub fn fix_pacing_slack(&mut self) {
-        let (slack, above) = self.slack();
-        (self.pacing_slack, self.pacing_slack_above) = (Some(Span(slack)), above);
+        let slack = self.slack();
+        self.pacing_slack = Some(Span(slack.wait));
+        self.pacing_slack_above = slack.above;
     }
 
     /// Replaces the default by the slack of an earlier run, unless only one of the two spins.
-    #[doc(hidden)]
     pub fn take_pacing_slack(&mut self, earlier: PacingFacts) {
         let is_default = self.pacing_slack.is_none() && self.pacing_slack_above.is_none();
-        if is_default && earlier.spins() == (self.pacing == Pacing::Spin) && earlier.slack() <= SLACK_MAX {
-            self.pacing_slack = Some(Span(earlier.slack()));
-            self.pacing_slack_above =
-                earlier.above_per_s().map(|_| Rate::per_second(earlier.waits_above_per_s()));
-            self.pacing_slack_above.take_if(|rate| !rate.get().is_normal());
+        let paces_alike = earlier.spins() == (self.pacing == Pacing::Spin);
+        if !is_default || !paces_alike || earlier.slack() > SLACK_MAX {
+            return;
+        }
+        self.pacing_slack = Some(Span(earlier.slack()));
+        // A profile cannot have a rate that is zero or infinite.
+        let above_per_s = earlier.waits_above_per_s();
+        if earlier.above_per_s().is_some() && above_per_s.is_normal() {
+            self.pacing_slack_above = Some(Rate::per_second(above_per_s));
         }
     }
 
-    #[doc(hidden)]
+    /// Copies the keys `pacing`, `pacing_slack` and `pacing_slack_above`.
     pub fn pace_like(&mut self, other: &Self) {
         self.pacing = other.pacing;
         self.pacing_slack = other.pacing_slack;

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::fs::File;
 use std::io::Read as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use serde::de::value::MapAccessDeserializer;
@@ -11,7 +12,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::validate::MAX_PAYLOAD_BYTES;
-use super::{ProfileError, Recording};
+use super::{ProfileError, Recording, RunnerFiles};
 use crate::envelope;
 use crate::units::{Size, numbers_as_text};
 
@@ -65,14 +66,17 @@ impl Payload {
         }
     }
 
-    /// The payload whose bodies have the whole stated size, if no envelope lies in front of them.
+    /// The payload to make bodies from. A body is the stated size minus the envelope. With the stamp in a header there is
+    /// no envelope in front of it, so the size grows by as much.
     pub(crate) fn for_stamp(&self, stamp: envelope::Stamp) -> Self {
         let mut payload = self.clone();
         let size = match &mut payload {
             Self::Fixed { size } | Self::Random { size, .. } | Self::Json { size } => Some(size),
             Self::File { size, .. } | Self::Trace { size, .. } => size.as_mut(),
         };
-        if let Some(size) = size.filter(|_| !stamp.is_in_body()) {
+        if let Some(size) = size
+            && !stamp.is_in_body()
+        {
             size.0 += envelope::LEN as u64;
         }
         payload
@@ -83,11 +87,17 @@ impl Payload {
     /// # Errors
     /// When the file cannot be read or is too long for a message.
     pub(super) fn longest(&self, trace: Option<&Recording>) -> Result<Size, ProfileError> {
+        // The file is read even if the size is stated, so that its errors come before the run.
         let content = self.read_file()?;
-        Ok(self.size().unwrap_or_else(|| {
-            let body = content.map_or_else(|| trace.map_or(0, Recording::longest), |content| content.len());
-            Size((body + envelope::LEN) as u64)
-        }))
+        if let Some(size) = self.size() {
+            return Ok(size);
+        }
+        let body_bytes = match (content, trace) {
+            (Some(content), _) => content.len(),
+            (None, Some(trace)) => trace.longest(),
+            (None, None) => 0,
+        };
+        Ok(Size((body_bytes + envelope::LEN) as u64))
     }
 
     /// The content of the payload file, if there is one, fitted to the message size.
@@ -96,23 +106,30 @@ impl Payload {
     /// When it cannot be read or is too long for a message.
     pub(crate) fn read_file(&self) -> Result<Option<Bytes>, ProfileError> {
         let Self::File { path, size } = self else { return Ok(None) };
-        let unreadable = |reason: &str| ProfileError::unreadable(&path.display().to_string(), reason);
-        // Read no more than one message's worth: a device or a pipe may have no end.
-        let most = size.unwrap_or(Size(MAX_PAYLOAD_BYTES));
-        let mut content = Vec::new();
-        let file =
-            std::fs::File::open(super::RunnerFiles::locate(path)).map_err(|e| unreadable(&e.to_string()))?;
-        file.take(most.0).read_to_end(&mut content).map_err(|e| unreadable(&e.to_string()))?;
-        match size {
-            Some(size) if content.is_empty() => {
-                Err(unreadable(&format!("it is empty, so it cannot be repeated to {size}")))
-            }
-            None if (content.len() + envelope::LEN) as u64 > most.0 => Err(unreadable(&format!(
-                "its bytes make a message of more than {most}; `size` takes a part of them"
-            ))),
-            _ => Ok(Some(fitted(&content, *size).into_owned().into())),
+        match read_body(path, *size) {
+            Ok(body) => Ok(Some(body)),
+            Err(reason) => Err(ProfileError::unreadable(&path.display().to_string(), &reason)),
         }
     }
+}
+
+/// Reads a file as the body of a message of `size`, or of its own size.
+fn read_body(path: &Path, size: Option<Size>) -> Result<Bytes, String> {
+    // Read no more than one message's worth: a device or a pipe may have no end.
+    let most = size.unwrap_or(Size(MAX_PAYLOAD_BYTES));
+    let file = File::open(RunnerFiles::locate(path)).map_err(|error| error.to_string())?;
+    let mut content = Vec::new();
+    file.take(most.0).read_to_end(&mut content).map_err(|error| error.to_string())?;
+
+    if let Some(size) = size
+        && content.is_empty()
+    {
+        return Err(format!("it is empty, so it cannot be repeated to {size}"));
+    }
+    if size.is_none() && (content.len() + envelope::LEN) as u64 > most.0 {
+        return Err(format!("its bytes make a message of more than {most}; `size` takes a part of them"));
+    }
+    Ok(fitted(&content, size).into_owned().into())
 }
 
 /// Cuts or repeats `content` to fill a message of `size`. Empty content stays empty.
@@ -129,13 +146,13 @@ pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
 /// The table form of a payload.
 #[derive(Deserialize)]
 #[serde(remote = "Payload", tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-enum Table {
+enum PayloadTable {
     Fixed {
         size: Size,
     },
     Random {
         size: Size,
-        #[serde(default = "all")]
+        #[serde(default = "all_random")]
         random_ratio: f64,
     },
     Json {
@@ -151,7 +168,7 @@ enum Table {
     },
 }
 
-fn all() -> f64 {
+fn all_random() -> f64 {
     1.0
 }
 
@@ -173,7 +190,7 @@ impl<'de> Deserialize<'de> for Payload {
             numbers_as_text!();
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Payload, A::Error> {
-                Table::deserialize(MapAccessDeserializer::new(map))
+                PayloadTable::deserialize(MapAccessDeserializer::new(map))
             }
         }
 

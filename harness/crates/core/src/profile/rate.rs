@@ -49,7 +49,7 @@ pub struct TracePace {
 /// The TOML table of a rate. Its keys must make exactly one of the four forms.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Table {
+struct RateTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<Rate>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,22 +72,25 @@ struct Table {
     repeat: Option<bool>,
 }
 
-impl Table {
+impl RateTable {
     /// `None` if the table mixes forms or lacks a key that its form requires.
     fn into_shape(self) -> Option<RateShape> {
         let Self { from, to, steps, base, peak, at, lasts, trace, speed, repeat } = self;
         let is_ramp = from.is_some() || to.is_some();
         let is_spike = base.is_some() || peak.is_some() || at.is_some() || lasts.is_some();
         let is_trace = trace.is_some() || speed.is_some() || repeat.is_some();
-        let pace = TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false) };
-        match (is_ramp, steps, is_spike, is_trace) {
-            (true, None, false, false) => Some(RateShape::Ramp { from: from?, to: to? }),
-            (false, Some(steps), false, false) => Some(RateShape::Steps(steps)),
-            (false, None, true, false) => {
-                Some(RateShape::Spike { base: base?, peak: peak?, at: at?, lasts: lasts? })
-            }
-            (false, None, false, true) => trace.map(|_| RateShape::Trace(pace)),
-            _ => None,
+        let forms = [is_ramp, steps.is_some(), is_spike, is_trace];
+        if forms.into_iter().filter(|&is_used| is_used).count() != 1 {
+            return None;
+        }
+        if is_ramp {
+            Some(RateShape::Ramp { from: from?, to: to? })
+        } else if is_spike {
+            Some(RateShape::Spike { base: base?, peak: peak?, at: at?, lasts: lasts? })
+        } else if trace.is_some() {
+            Some(RateShape::Trace(TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false) }))
+        } else {
+            steps.map(RateShape::Steps)
         }
     }
 }
@@ -118,7 +121,7 @@ impl<'de> Deserialize<'de> for RateShape {
             numbers_as_text!();
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<RateShape, A::Error> {
-                let table = Table::deserialize(MapAccessDeserializer::new(map))?;
+                let table = RateTable::deserialize(MapAccessDeserializer::new(map))?;
                 table.into_shape().ok_or_else(|| serde::de::Error::custom(FORMS))
             }
         }
@@ -131,20 +134,20 @@ impl Serialize for RateShape {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let table = match self.clone() {
             Self::Constant(rate) => return rate.serialize(serializer),
-            Self::Ramp { from, to } => Table { from: Some(from), to: Some(to), ..Table::default() },
-            Self::Steps(steps) => Table { steps: Some(steps), ..Table::default() },
-            Self::Spike { base, peak, at, lasts } => Table {
+            Self::Ramp { from, to } => RateTable { from: Some(from), to: Some(to), ..RateTable::default() },
+            Self::Steps(steps) => RateTable { steps: Some(steps), ..RateTable::default() },
+            Self::Spike { base, peak, at, lasts } => RateTable {
                 base: Some(base),
                 peak: Some(peak),
                 at: Some(at),
                 lasts: Some(lasts),
-                ..Table::default()
+                ..RateTable::default()
             },
-            Self::Trace(pace) => Table {
+            Self::Trace(pace) => RateTable {
                 trace: Some(OwnPace::OwnPace),
                 speed: Some(pace.speed),
                 repeat: Some(pace.repeat),
-                ..Table::default()
+                ..RateTable::default()
             },
         };
         table.serialize(serializer)

@@ -14,22 +14,24 @@ pub struct RunnerFiles {
     pub current: PathBuf,
 }
 
-/// They are variables, because the processes of a trial read the files too.
-const VARIABLES: [&str; 2] = ["QUEUEBENCH_RUNNER_COPIES", "QUEUEBENCH_RUNNER_FOLDER"];
+// Both folders are passed in the environment, because the processes of a trial read the files too.
+const COPIES_VARIABLE: &str = "QUEUEBENCH_RUNNER_COPIES";
+const CURRENT_VARIABLE: &str = "QUEUEBENCH_RUNNER_FOLDER";
 
 impl RunnerFiles {
     /// `None` unless this process works for a runner.
     pub fn of_process() -> Option<&'static Self> {
         static FILES: LazyLock<Option<RunnerFiles>> = LazyLock::new(|| {
-            let [copies, current] = VARIABLES.map(|name| std::env::var_os(name).map(PathBuf::from));
-            Some(RunnerFiles { copies: copies?, current: current? })
+            let copies = std::env::var_os(COPIES_VARIABLE)?;
+            let current = std::env::var_os(CURRENT_VARIABLE)?;
+            Some(RunnerFiles { copies: copies.into(), current: current.into() })
         });
         FILES.as_ref()
     }
 
     /// The environment of a process that is to read these copies.
     pub fn variables(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
-        VARIABLES.into_iter().zip([&self.copies, &self.current])
+        [(COPIES_VARIABLE, &self.copies), (CURRENT_VARIABLE, &self.current)].into_iter()
     }
 
     /// Where the copy of a file lies. No path leads out of `copies`.
@@ -47,9 +49,10 @@ impl RunnerFiles {
 
     /// Where this process reads a file that a flag or a profile names.
     pub fn locate(path: &Path) -> PathBuf {
+        let Some(files) = Self::of_process() else { return path.to_owned() };
+        let copy = files.copy_of(path);
         // A file that the run has made on this machine has no copy.
-        let copy = Self::of_process().map(|files| files.copy_of(path)).filter(|copy| copy.exists());
-        copy.unwrap_or_else(|| path.to_owned())
+        if copy.exists() { copy } else { path.to_owned() }
     }
 }
 

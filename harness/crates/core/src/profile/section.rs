@@ -6,7 +6,6 @@ use super::{Consumer, Phase, Profile, Workload};
 
 /// A table of a profile.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub enum ProfileSection {
     Top,
     Workload,

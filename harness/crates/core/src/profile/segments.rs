@@ -8,17 +8,15 @@ use std::time::Duration;
 
 use queuebench_model::segments::{self, PhaseKind};
 
-use super::{Model, Phase, Profile};
+use super::{Model, Profile};
 
 /// How long consumers may catch up between two segments.
 /// If a backlog remains after that, the next phase begins anyway, and its messages wait behind the backlog. With
 /// `stop_when_behind`, such a backlog can end the trial instead.
-#[doc(hidden)]
 pub const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 
 impl Profile {
     /// Makes each phase a separate measurement.
-    #[doc(hidden)]
     pub fn drain_before_each_phase(&mut self) {
         for (index, phase) in self.phases.iter_mut().enumerate() {
             phase.drain_first = index > 0;
@@ -31,7 +29,6 @@ impl Profile {
     }
 
     /// The indices of the phases of each segment, in time order.
-    #[doc(hidden)]
     pub fn segments(&self) -> Vec<Range<usize>> {
         let mut segments: Vec<Range<usize>> = Vec::new();
         for index in 0..self.phases.len() {
@@ -43,15 +40,17 @@ impl Profile {
         segments
     }
 
-    /// Whether the phase at `index` inherits no backlog.
-    #[doc(hidden)]
+    /// Whether the load waits for the consumers before the phase at `index`, so that it inherits no backlog.
     pub fn waits_before(&self, index: usize) -> bool {
-        let kind = |phase: &Phase| PhaseKind {
-            is_open: phase.model == Model::Open,
-            is_measured: phase.measured,
-            drains_first: phase.drain_first || self.stop_when_behind,
-        };
-        segments::waits_before(&Vec::from_iter(self.phases[..=index].iter().map(kind)), index)
+        let mut kinds = Vec::new();
+        for phase in &self.phases[..=index] {
+            kinds.push(PhaseKind {
+                is_open: phase.model == Model::Open,
+                is_measured: phase.measured,
+                drains_first: phase.drain_first || self.stop_when_behind,
+            });
+        }
+        segments::waits_before(&kinds, index)
     }
 }
 

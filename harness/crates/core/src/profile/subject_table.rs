@@ -33,7 +33,9 @@ pub fn resolve_server_file(subject: &mut Table, base: &Path) {
     }
     // The children of a composite have their tables within that of the subject.
     for (key, value) in subject.iter_mut() {
-        if let (false, Value::Table(inner)) = (key == SERVER_SETTINGS, value) {
+        if key != SERVER_SETTINGS
+            && let Value::Table(inner) = value
+        {
             resolve_server_file(inner, base);
         }
     }
@@ -42,17 +44,23 @@ pub fn resolve_server_file(subject: &mut Table, base: &Path) {
 /// A table of `server_settings`, with dots between the parts of a key.
 pub(super) fn flat_settings(table: &Table) -> Result<BTreeMap<String, String>, String> {
     let mut settings = BTreeMap::new();
-    flatten("", table, &mut settings).map(|()| settings)
+    flatten("", table, &mut settings)?;
+    Ok(settings)
 }
 
-/// To TOML, `num.io.threads = 8` is a table in a table. A key in one piece, as a sweep sets it, overrides that form.
+/// Adds the values of `table` to `settings`, each under its dotted key after `prefix`.
+///
+/// To TOML, `num.io.threads = 8` is a table in a table. A key in one piece, as a sweep sets it, overrides that form, so
+/// the inner tables go first.
 pub(crate) fn flatten(
     prefix: &str,
     table: &Table,
     settings: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
-    for (key, inner) in table.iter().filter_map(|(key, value)| Some((key, value.as_table()?))) {
-        flatten(&format!("{prefix}{key}."), inner, settings)?;
+    for (key, value) in table {
+        if let Value::Table(inner) = value {
+            flatten(&format!("{prefix}{key}."), inner, settings)?;
+        }
     }
     for (key, value) in table {
         let key = format!("{prefix}{key}");

@@ -1,6 +1,7 @@
 //! Tests of profile parsing and its error messages.
 
 use super::*;
+use crate::units::Size;
 
 const GOOD: &str = r#"
 name = "steady-10k"
@@ -59,10 +60,10 @@ fn a_payload_may_name_a_file_or_a_trace_and_a_size() {
     let trace = "{\"timestamp\":\"2026-01-01T00:00:00Z\",\"key\":\"a\",\"payload\":\"abc\"}\n";
     std::fs::write(dir.path().join("t.jsonl"), trace).unwrap();
     let bodies = |profile: &Profile| {
-        let trace = profile.workload.trace.as_ref().map(|t| t.load().unwrap());
+        let trace = profile.read_trace(&mut |_| ()).unwrap();
         let bodies = crate::plan::Bodies::new(profile.workload.payload(), trace.as_ref(), 1).unwrap();
-        assert_eq!(profile.check_files().unwrap().0, bodies.max_message_bytes() as u64);
-        String::from_utf8(bodies.of_slot(0).to_vec()).unwrap()
+        assert_eq!(profile.check_files().unwrap().0, (bodies.body(0).len() + crate::envelope::LEN) as u64);
+        String::from_utf8(bodies.body(0).to_vec()).unwrap()
     };
     // The envelope takes 48 bytes of every message.
     for (payload, body) in [
@@ -124,7 +125,7 @@ fn the_examples_that_are_shipped_parse() {
 fn days_of_load_have_longer_windows() {
     let mut profile = Profile::parse(GOOD, "test").unwrap();
     assert_eq!(profile.window_ns(), 500_000_000);
-    profile.phases[1].duration = Span(std::time::Duration::from_secs(3 * 86_400));
+    profile.phases[1].duration = Span(Duration::from_secs(3 * 86_400));
     assert_eq!(profile.planned_duration().as_nanos() / u128::from(profile.window_ns()), 20_000);
 }
 

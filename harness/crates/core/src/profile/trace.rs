@@ -24,7 +24,7 @@ mod recording;
 mod row;
 mod time;
 
-pub(crate) use recording::Recording;
+pub use recording::Recording;
 
 /// Where a trace is and how to read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -31,10 +31,10 @@ impl Visitor<'_> for Trials {
     }
 
     fn visit_u64<E: Error>(self, trials: u64) -> Result<u32, E> {
-        u32::try_from(trials)
-            .ok()
-            .filter(|trials| *trials != Profile::AUTO_TRIALS)
-            .ok_or_else(|| E::invalid_value(Unexpected::Unsigned(trials), &self))
+        match u32::try_from(trials) {
+            Ok(count) if count != Profile::AUTO_TRIALS => Ok(count),
+            _ => Err(E::invalid_value(Unexpected::Unsigned(trials), &self)),
+        }
     }
 
     fn visit_i64<E: Error>(self, trials: i64) -> Result<u32, E> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::validate::Rules;
 use super::{Consumers, Model, Payload, Profile};
 use crate::envelope;
 use crate::units::{Size, Span};
@@ -45,39 +46,69 @@ fn one() -> u16 {
     1
 }
 
-/// Validates a profile that has users. `check` takes whether a rule holds, the key's path, and the error message.
-pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
+/// Checks a profile that has users.
+pub(super) fn check(profile: &Profile, rules: &mut Rules) {
     if profile.users.is_empty() {
         return;
     }
     let workload = &profile.workload;
-    for (key, value) in [("topics", workload.topics), ("producers", workload.producers)] {
-        check(value == 1, &["workload", key], "must be 1 with users, who all send through one gateway");
+    for (key, count) in [("topics", workload.topics), ("producers", workload.producers)] {
+        rules.require(
+            count == 1,
+            &["workload", key],
+            "must be 1 with users, who all send through one gateway",
+        );
     }
-    check(profile.shards == 1, &["shards"], "must be 1 with users");
-    check(profile.users.len() <= 32, &["user"], "may occur at most 32 times");
-    for (index, user) in profile.users.iter().enumerate() {
-        let place = index.to_string();
-        let at = |key: &'static str| ["user", place.as_str(), key];
-        let unique = profile.users[..index].iter().all(|earlier| earlier.name != user.name);
-        check(unique && !user.name.is_empty(), &at("name"), "must be there and unique among the users");
-        check(user.weight >= 1, &at("weight"), "must be at least 1");
-        check(user.think.from <= user.think.to, &at("think"), "must not have `from` over `to`");
-        let sized = match &user.payload {
-            // Trace records are tied to the plan's slots, which users do not have.
-            None => !matches!(workload.payload(), Payload::Trace { .. }),
-            Some(Payload::Trace { .. }) => false,
-            Some(own) => own.size().is_none_or(|size| (envelope::LEN as u64..=512 << 10).contains(&size.0)),
-        };
-        let least = Size(envelope::LEN as u64);
-        check(sized, &at("payload"), &format!("must have a size from {least} to 512KiB, or be a file"));
+    rules.require(profile.shards == 1, &["shards"], "must be 1 with users");
+    rules.require(profile.users.len() <= 32, &["user"], "may occur at most 32 times");
+    for index in 0..profile.users.len() {
+        check_user(profile, index, rules);
     }
     for (index, phase) in profile.phases.iter().enumerate() {
-        let place = index.to_string();
-        let at = |key: &'static str| ["phase", place.as_str(), key];
-        check(phase.model == Model::Closed, &at("model"), "must be \"closed\" with users");
-        check(phase.consumers == Consumers::Running, &at("consumers"), "cannot be paused with users");
-        let whole = phase.duration.0.subsec_nanos() == 0;
-        check(whole, &at("duration"), "must be whole seconds with users");
+        let number = index.to_string();
+        rules.require(
+            phase.model == Model::Closed,
+            &["phase", &number, "model"],
+            "must be \"closed\" with users",
+        );
+        rules.require(
+            phase.consumers == Consumers::Running,
+            &["phase", &number, "consumers"],
+            "cannot be paused with users",
+        );
+        rules.require(
+            phase.duration.0.subsec_nanos() == 0,
+            &["phase", &number, "duration"],
+            "must be whole seconds with users",
+        );
     }
+}
+
+fn check_user(profile: &Profile, index: usize, rules: &mut Rules) {
+    let user = &profile.users[index];
+    let number = index.to_string();
+    let is_unique = profile.users[..index].iter().all(|earlier| earlier.name != user.name);
+    rules.require(
+        is_unique && !user.name.is_empty(),
+        &["user", &number, "name"],
+        "must be there and unique among the users",
+    );
+    rules.require(user.weight >= 1, &["user", &number, "weight"], "must be at least 1");
+    rules.require(
+        user.think.from <= user.think.to,
+        &["user", &number, "think"],
+        "must not have `from` over `to`",
+    );
+
+    // Trace records are tied to the plan's slots, which users do not have.
+    let sends_trace =
+        matches!(user.payload.as_ref().unwrap_or(profile.workload.payload()), Payload::Trace { .. });
+    let least = Size(envelope::LEN as u64);
+    let own_size = user.payload.as_ref().and_then(Payload::size);
+    let has_valid_size = own_size.is_none_or(|size| (least..=Size(512 << 10)).contains(&size));
+    rules.require(
+        !sends_trace && has_valid_size,
+        &["user", &number, "payload"],
+        &format!("must have a size from {least} to 512KiB, or be a file"),
+    );
 }

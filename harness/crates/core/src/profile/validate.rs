@@ -2,7 +2,7 @@
 
 use queuebench_model::condition;
 
-use super::{Arrivals, Consumers, FaultKind, Keys, Model, Payload, Phase, Profile, RateShape};
+use super::{Arrivals, Consumers, FaultKind, FaultTarget, Keys, Model, Payload, Phase, Profile, RateShape};
 use crate::envelope;
 use crate::units::{Size, Span};
 
@@ -29,231 +29,346 @@ const MAX_PARTITIONS: u32 = 10_000;
 /// The most messages in a phase with Poisson arrivals, whose due times are precomputed at eight bytes each.
 const MAX_LISTED: u32 = 20_000_000;
 
-/// The first broken rule, in the order of the document.
-pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
-    let mut found = None;
-    let mut check = |holds: bool, path: &[&str], message: &str| {
-        if !holds && found.is_none() {
-            let path =
-                path.iter().map(|step| step.parse().map_or(Step::Key((*step).to_owned()), Step::Index));
-            found = Some(Problem { path: path.collect(), message: message.to_owned() });
-        }
-    };
+const DAY_S: u64 = 24 * 3_600;
 
-    let name_ok = !profile.name.is_empty()
-        && profile.name.chars().count() <= 60
-        && !profile.name.starts_with('.')
-        && profile.name.chars().all(is_name_char);
-    check(
-        name_ok,
+/// Remembers the first rule that a profile breaks. Later ones often follow from it, so they are not reported.
+#[derive(Default)]
+pub(super) struct Rules {
+    first_broken: Option<Problem>,
+}
+
+impl Rules {
+    /// States a rule for the key at `path`. `message` continues a sentence that begins with that key.
+    pub(super) fn require(&mut self, holds: bool, path: &[&str], message: &str) {
+        if !holds {
+            self.refuse(path, message);
+        }
+    }
+
+    /// Notes that the key at `path` is wrong. A number in the path is an index into a list.
+    pub(super) fn refuse(&mut self, path: &[&str], message: &str) {
+        if self.first_broken.is_some() {
+            return;
+        }
+        let mut steps = Vec::new();
+        for &part in path {
+            steps.push(match part.parse() {
+                Ok(index) => Step::Index(index),
+                Err(_) => Step::Key(part.to_owned()),
+            });
+        }
+        self.first_broken = Some(Problem { path: steps, message: message.to_owned() });
+    }
+}
+
+/// The first rule that the profile breaks, roughly in the order of its file.
+pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
+    let mut rules = Rules::default();
+    check_top_level(profile, &mut rules);
+    check_client_counts(profile, &mut rules);
+    check_bodies(profile, &mut rules);
+    check_keys(profile, &mut rules);
+    check_phases(profile, &mut rules);
+    if let Some(Span(length)) = profile.hold_highest_rate {
+        rules.require((1..=DAY_S).contains(&length.as_secs()), &["hold_highest_rate"], "must be 1s to 24h");
+    }
+    super::one_sided::check(profile, &mut rules);
+    super::user::check(profile, &mut rules);
+    super::consumer::check(profile, &mut rules);
+    for (index, gate) in profile.gates.iter().enumerate() {
+        if let Err(error) = condition::gate(gate) {
+            rules.refuse(&["gates", &index.to_string()], &format!("is not a valid gate: {error}"));
+        }
+    }
+    if profile.subjects.keys().any(|name| name.contains(char::is_control)) {
+        rules.refuse(&["subjects"], "must have names without control characters");
+    }
+    rules.require(profile.faults.len() <= 64, &["fault"], "may occur at most 64 times");
+    for index in 0..profile.faults.len() {
+        check_fault(profile, index, &mut rules);
+    }
+    rules.first_broken
+}
+
+/// Checks the keys that stand before the first table.
+fn check_top_level(profile: &Profile, rules: &mut Rules) {
+    rules.require(
+        is_name(&profile.name, 60) && !profile.name.starts_with('.'),
         &["name"],
         "must be 1 to 60 letters, digits, `-`, `_` or `.`, since it names the run's folder",
     );
-    let trials_ok = (1..=1_000).contains(&profile.trials) || profile.trials == Profile::AUTO_TRIALS;
-    check(trials_ok, &["trials"], "must be 1 to 1000, or \"auto\"");
-    check((1..=24 * 3_600).contains(&profile.budget.0.as_secs()), &["budget"], "must be 1s to 24h");
-    let warm_up_ok = profile.warm_up.is_none_or(|span| span.0.as_secs() <= 3_600);
-    check(warm_up_ok, &["warm_up"], "must be at most 1h");
-    check((1..=64).contains(&profile.shards), &["shards"], "must be 1 to 64");
-    let slack_ok = profile.pacing_slack.is_none_or(|span| span.0 <= super::pacing::SLACK_MAX);
-    check(slack_ok, &["pacing_slack"], "must be at most 10ms, since every latency includes it");
-    let can_stop = profile.shards == 1 && !profile.has_faults();
-    check(can_stop || !profile.stop_when_behind, &["stop_when_behind"], "needs a single shard and no faults");
-    check(profile.window.0.as_millis() >= 50, &["window"], "must be at least 50ms");
-    check((1..=3_600).contains(&profile.drain_deadline.0.as_secs()), &["drain_deadline"], "must be 1s to 1h");
+    if profile.trials != Profile::AUTO_TRIALS {
+        rules.require((1..=1_000).contains(&profile.trials), &["trials"], "must be 1 to 1000, or \"auto\"");
+    }
+    rules.require((1..=DAY_S).contains(&profile.budget.0.as_secs()), &["budget"], "must be 1s to 24h");
+    if let Some(Span(warm_up)) = profile.warm_up {
+        rules.require(warm_up.as_secs() <= 3_600, &["warm_up"], "must be at most 1h");
+    }
+    rules.require((1..=64).contains(&profile.shards), &["shards"], "must be 1 to 64");
+    if let Some(Span(slack)) = profile.pacing_slack {
+        rules.require(
+            slack <= super::pacing::SLACK_MAX,
+            &["pacing_slack"],
+            "must be at most 10ms, since every latency includes it",
+        );
+    }
+    if profile.stop_when_behind {
+        let can_stop = profile.shards == 1 && !profile.has_faults();
+        rules.require(can_stop, &["stop_when_behind"], "needs a single shard and no faults");
+    }
+    rules.require(profile.window.0.as_millis() >= 50, &["window"], "must be at least 50ms");
+    let drain_s = profile.drain_deadline.0.as_secs();
+    rules.require((1..=3_600).contains(&drain_s), &["drain_deadline"], "must be 1s to 1h");
+}
 
+/// Checks the numbers of topics, partitions, producers and consumers, each alone and multiplied.
+fn check_client_counts(profile: &Profile, rules: &mut Rules) {
     let workload = &profile.workload;
-    for (key, value, most) in [
+    for (key, count, most) in [
         ("producers", workload.producers, MAX_CLIENTS),
         ("consumers", workload.consumers, MAX_CLIENTS),
         ("topics", workload.topics, MAX_CLIENTS),
         ("partitions", workload.partitions, MAX_PARTITIONS),
     ] {
-        check((1..=most).contains(&value.into()), &["workload", key], &format!("must be 1 to {most}"));
+        rules.require(
+            (1..=most).contains(&count.into()),
+            &["workload", key],
+            &format!("must be 1 to {most}"),
+        );
     }
-    check(u32::from(workload.groups) <= MAX_GROUPS, &["workload", "groups"], "must be 0 to 64");
+    rules.require(u32::from(workload.groups) <= MAX_GROUPS, &["workload", "groups"], "must be 0 to 64");
+
     let topics = u32::from(workload.topics);
-    check(
+    rules.require(
         topics * u32::from(workload.producers) <= MAX_CLIENTS,
         &["workload", "producers"],
         "times topics must be at most 10000; for more, raise `shards`, since each shard has all of them",
     );
-    check(
-        u32::from(workload.all_producers()) * u32::from(profile.shards) <= u16::MAX.into(),
+    rules.require(
+        producers_of_all_shards(profile) <= u16::MAX.into(),
         &["workload", "producers"],
         "times topics times shards must be at most 65535, since a message has 16 bits for its producer",
     );
-    check(
-        topics.saturating_mul(workload.consumers.into()).saturating_mul(workload.reading_groups().into())
-            <= MAX_CLIENTS,
+    let consumers_of_shard =
+        topics.saturating_mul(workload.consumers.into()).saturating_mul(workload.reading_groups().into());
+    rules.require(
+        consumers_of_shard <= MAX_CLIENTS,
         &["workload", "consumers"],
         "times groups times topics must be at most 10000; for more, raise `shards`, since each shard has all of them",
     );
-    if let Some(message) = payload_problem(workload.payload(), profile) {
-        check(false, &["workload", "payload"], &message);
+}
+
+fn producers_of_all_shards(profile: &Profile) -> u32 {
+    u32::from(profile.workload.all_producers()) * u32::from(profile.shards)
+}
+
+/// Checks `workload.payload`, or the `workload.message` that a service has in its place.
+fn check_bodies(profile: &Profile, rules: &mut Rules) {
+    let workload = &profile.workload;
+    if let Some(problem) = payload_problem(workload.payload(), profile) {
+        rules.refuse(&["workload", "payload"], &problem);
     }
-    if let Some(message) = profile.message() {
-        if let Some(problem) = message.problem() {
-            check(false, &["workload", "message"], &problem);
-        }
-        check(
-            profile.stamp().is_in_body(),
-            &["workload", "stamp"],
-            "has no effect: a service's messages have no stamp",
-        );
-        let has_payloads = profile.phases.iter().any(|phase| phase.payload.is_some());
-        check(!has_payloads, &["workload", "message"], "does not go with a phase's `payload`");
+    let Some(message) = &workload.message else { return };
+    if let Some(problem) = message.problem() {
+        rules.refuse(&["workload", "message"], &problem);
     }
+    if !workload.stamp.is_in_body() {
+        rules.refuse(&["workload", "stamp"], "has no effect: a service's messages have no stamp");
+    }
+    if profile.phases.iter().any(|phase| phase.payload.is_some()) {
+        rules.refuse(&["workload", "message"], "does not go with a phase's `payload`");
+    }
+}
+
+/// Checks `workload.keys`.
+fn check_keys(profile: &Profile, rules: &mut Rules) {
+    let workload = &profile.workload;
+    let path = ["workload", "keys"];
     match workload.keys {
         Keys::None => {}
-        Keys::Trace => check(workload.trace.is_some(), &["workload", "keys"], "needs a [workload.trace]"),
+        Keys::Trace => rules.require(workload.trace.is_some(), &path, "needs a [workload.trace]"),
         Keys::Uniform { count } | Keys::Zipf { count, .. } => {
-            check(count >= 1, &["workload", "keys"], "needs a count of at least 1");
-            check(
+            rules.require(count >= 1, &path, "needs a count of at least 1");
+            rules.require(
                 u64::from(count) * u64::from(workload.all_producers()) <= MAX_PRODUCER_KEYS,
-                &["workload", "keys"],
+                &path,
                 "times all producers must be at most 10 million, since order is proven for each pair",
             );
         }
     }
-    check(has_valid_exponent(workload.keys), &["workload", "keys"], EXPONENT);
+    check_exponent(workload.keys, &path, rules);
+}
 
-    check(!profile.phases.is_empty(), &["phase"], "needs at least one [[phase]]");
-    check(profile.phases.len() <= 64, &["phase"], "may occur at most 64 times");
-    check(
-        profile.planned_duration().as_secs() <= 7 * 24 * 3_600,
-        &["phase"],
-        "must last at most a week in all",
+fn check_exponent(keys: Keys, path: &[&str], rules: &mut Rules) {
+    if let Keys::Zipf { exponent, .. } = keys {
+        rules.require(exponent > 0.0 && exponent <= 10.0, path, "needs an exponent over 0, up to 10");
+    }
+}
+
+/// Checks the list of phases, and then each phase.
+fn check_phases(profile: &Profile, rules: &mut Rules) {
+    let phases = &profile.phases;
+    rules.require(!phases.is_empty(), &["phase"], "needs at least one [[phase]]");
+    rules.require(phases.len() <= 64, &["phase"], "may occur at most 64 times");
+    let planned_s = profile.planned_duration().as_secs();
+    rules.require(planned_s <= 7 * DAY_S, &["phase"], "must last at most a week in all");
+    let has_measured = phases.iter().any(|phase| phase.measured);
+    rules.require(has_measured, &["phase"], "needs at least one phase with measured = true");
+
+    for index in 0..phases.len() {
+        check_phase_name(phases, index, rules);
+        check_phase_size(profile, index, rules);
+        check_phase_consumers(profile, index, rules);
+        check_phase_model(&phases[index], index, rules);
+        check_phase_messages(profile, index, rules);
+    }
+}
+
+fn check_phase_name(phases: &[Phase], index: usize, rules: &mut Rules) {
+    let name = &phases[index].name;
+    let path = ["phase", &index.to_string(), "name"];
+    let is_unique = phases[..index].iter().all(|earlier| earlier.name != *name);
+    rules.require(is_unique, &path, "must be unique among the phases");
+    rules.require(is_name(name, 40), &path, "must be 1 to 40 letters, digits, `-`, `_` or `.`");
+    rules.require(
+        name != "delivery",
+        &path,
+        "must not be `delivery`, which is the ledger of all phases in a gate",
     );
-    check(
-        profile.phases.iter().any(|p| p.measured),
-        &["phase"],
-        "needs at least one phase with measured = true",
+}
+
+/// Checks a phase's `duration` and `in_flight`.
+fn check_phase_size(profile: &Profile, index: usize, rules: &mut Rules) {
+    let phase = &profile.phases[index];
+    let number = index.to_string();
+    rules.require(
+        phase.duration.0.as_millis() >= 10,
+        &["phase", &number, "duration"],
+        "must be at least 10ms",
     );
-    for (position, phase) in profile.phases.iter().enumerate() {
-        let index = position.to_string();
-        let at = |key: &'static str| ["phase", index.as_str(), key];
-        let first = profile.phases.iter().position(|p| p.name == phase.name);
-        check(first == Some(position), &at("name"), "must be unique among the phases");
-        let named = !phase.name.is_empty()
-            && phase.name.chars().count() <= 40
-            && phase.name.chars().all(is_name_char);
-        check(named, &at("name"), "must be 1 to 40 letters, digits, `-`, `_` or `.`");
-        let message = "must not be `delivery`, which is the ledger of all phases in a gate";
-        check(phase.name != "delivery", &at("name"), message);
-        check(phase.duration.0.as_millis() >= 10, &at("duration"), "must be at least 10ms");
-        check((1..=1_000_000).contains(&phase.in_flight()), &at("in_flight"), "must be 1 to 1,000,000");
-        check(
-            phase
-                .in_flight
-                .is_none_or(|most| most >= u32::from(workload.all_producers()) * u32::from(profile.shards)),
-            &at("in_flight"),
+    if let Some(in_flight) = phase.in_flight {
+        let path = ["phase", &number, "in_flight"];
+        rules.require((1..=1_000_000).contains(&in_flight), &path, "must be 1 to 1,000,000");
+        rules.require(
+            in_flight >= producers_of_all_shards(profile),
+            &path,
             "must be at least the number of producers of all topics and shards",
         );
-        check(
-            phase.consumers == Consumers::Running || profile.shards == 1,
-            &at("consumers"),
+    }
+}
+
+/// Checks a phase whose consumers are paused or absent.
+fn check_phase_consumers(profile: &Profile, index: usize, rules: &mut Rules) {
+    let consumers = profile.phases[index].consumers;
+    let path = ["phase", &index.to_string(), "consumers"];
+    if consumers != Consumers::Running {
+        rules.require(
+            profile.shards == 1,
+            &path,
             "can be paused in one shard only: a backlog is counted where it is drained",
         );
-        if phase.consumers == Consumers::Absent {
-            // A group that subscribes late could miss messages, which the ledger would count as lost.
-            check(workload.groups <= 1, &at("consumers"), "can be absent with one group only");
-            let before = &profile.phases[..position];
-            let after = profile.phases.get(position + 1).map(|next| next.consumers);
-            check(
-                before.iter().all(|phase| phase.consumers == Consumers::Absent)
-                    && after != Some(Consumers::Paused),
-                &at("consumers"),
-                "can be absent until they run for the first time, and not again",
+    }
+    if consumers == Consumers::Absent {
+        // A group that subscribes late could miss messages, which the ledger would count as lost.
+        rules.require(profile.workload.groups <= 1, &path, "can be absent with one group only");
+        let were_always_absent =
+            profile.phases[..index].iter().all(|earlier| earlier.consumers == Consumers::Absent);
+        let pause_next =
+            profile.phases.get(index + 1).is_some_and(|next| next.consumers == Consumers::Paused);
+        rules.require(
+            were_always_absent && !pause_next,
+            &path,
+            "can be absent until they run for the first time, and not again",
+        );
+    }
+}
+
+/// Checks that a phase has the keys that its model needs, and none of the other model.
+fn check_phase_model(phase: &Phase, index: usize, rules: &mut Rules) {
+    let number = index.to_string();
+    match phase.model {
+        Model::Open => rules.require(
+            phase.rate.is_some(),
+            &["phase", &number, "model"],
+            "is open, so the phase needs a rate like \"10k/s\"",
+        ),
+        Model::Closed => {
+            rules.require(
+                phase.rate.is_none(),
+                &["phase", &number, "rate"],
+                "goes with model = \"open\"; a closed phase runs as fast as it can",
+            );
+            rules.require(
+                phase.in_flight.is_some(),
+                &["phase", &number, "model"],
+                "is closed, so the phase needs in_flight, for instance 256",
+            );
+            rules.require(
+                phase.arrivals == Arrivals::Constant,
+                &["phase", &number, "arrivals"],
+                "goes with model = \"open\"",
             );
         }
-        match phase.model {
-            Model::Open => {
-                check(
-                    phase.rate.is_some(),
-                    &at("model"),
-                    "is open, so the phase needs a rate like \"10k/s\"",
-                );
-            }
-            Model::Closed => {
-                check(
-                    phase.rate.is_none(),
-                    &at("rate"),
-                    "goes with model = \"open\"; a closed phase runs as fast as it can",
-                );
-                check(
-                    phase.in_flight.is_some(),
-                    &at("model"),
-                    "is closed, so the phase needs in_flight, for instance 256",
-                );
-                check(phase.arrivals == Arrivals::Constant, &at("arrivals"), "goes with model = \"open\"");
-            }
-        }
-        if let Some(payload) = &phase.payload
-            && let Some(message) = payload_problem(payload, profile)
-        {
-            check(false, &at("payload"), &message);
-        }
-        if let Some(keys) = phase.keys {
-            let known = workload.keys.count().unwrap_or(0);
-            check(
-                keys.count().is_some_and(|count| (1..=known).contains(&count)),
-                &at("keys"),
-                "must be uniform or zipf, with a count of at least 1 and at most that of [workload]",
-            );
-            check(has_valid_exponent(keys), &at("keys"), EXPONENT);
-        }
-        if let Some(message) = rate_problem(phase, workload.trace.is_some()) {
-            check(false, &at("rate"), &message);
-        }
     }
-    let hold_ok = profile.hold_highest_rate.is_none_or(|span| (1..=24 * 3_600).contains(&span.0.as_secs()));
-    check(hold_ok, &["hold_highest_rate"], "must be 1s to 24h");
-    super::one_sided::rules(profile, &mut check);
-    super::user::rules(profile, &mut check);
-    super::consumer::rules(profile, &mut check);
-    for (index, gate) in profile.gates.iter().enumerate() {
-        if let Err(error) = condition::gate(gate) {
-            check(false, &["gates", &index.to_string()], &format!("is not a valid gate: {error}"));
-        }
+}
+
+/// Checks a phase's `payload`, `keys` and `rate`.
+fn check_phase_messages(profile: &Profile, index: usize, rules: &mut Rules) {
+    let phase = &profile.phases[index];
+    let number = index.to_string();
+    if let Some(payload) = &phase.payload
+        && let Some(problem) = payload_problem(payload, profile)
+    {
+        rules.refuse(&["phase", &number, "payload"], &problem);
     }
-    let plain_names = profile.subjects.keys().all(|name| !name.contains(char::is_control));
-    check(plain_names, &["subjects"], "must have names without control characters");
-    let timeline = profile.timeline();
-    check(timeline.len() <= 64, &["fault"], "may occur at most 64 times");
-    for (index, fault) in timeline.iter().enumerate() {
-        let place = index.to_string();
-        let at = |key: &'static str| ["fault", place.as_str(), key];
-        let duration = fault.duration.map(|span| span.0);
-        match fault.has_duration() {
-            false => check(
-                duration.is_none(),
-                &at("duration"),
-                "does not apply to this kind; a restart takes as long as the server does",
-            ),
-            true => check(
-                duration.is_some_and(|span| span.as_millis() >= 1),
-                &at("kind"),
-                "needs a duration, for instance \"1s\", after which it is undone",
-            ),
-        }
-        check(
-            !fault.is(FaultKind::Cut) || fault.target.is_none() || fault.member().is_some(),
-            &at("target"),
+    if let Some(keys) = phase.keys {
+        let path = ["phase", &number, "keys"];
+        let keys_of_workload = profile.workload.keys.count().unwrap_or(0);
+        rules.require(
+            keys.count().is_some_and(|count| (1..=keys_of_workload).contains(&count)),
+            &path,
+            "must be uniform or zipf, with a count of at least 1 and at most that of [workload]",
+        );
+        check_exponent(keys, &path, rules);
+    }
+    if let Some(problem) = rate_problem(phase, profile.workload.trace.is_some()) {
+        rules.refuse(&["phase", &number, "rate"], &problem);
+    }
+}
+
+/// Checks the fault at `index` against the load and the faults before it.
+fn check_fault(profile: &Profile, index: usize, rules: &mut Rules) {
+    let fault = &profile.faults[index];
+    let number = index.to_string();
+    let duration = fault.duration.map(|span| span.0).unwrap_or_default();
+    if fault.has_duration() {
+        rules.require(
+            duration.as_millis() >= 1,
+            &["fault", &number, "kind"],
+            "needs a duration, for instance \"1s\", after which it is undone",
+        );
+    } else {
+        rules.require(
+            fault.duration.is_none(),
+            &["fault", &number, "duration"],
+            "does not apply to this kind; a restart takes as long as the server does",
+        );
+    }
+    if fault.is(FaultKind::Cut) && matches!(fault.target, Some(FaultTarget::Server(_))) {
+        rules.refuse(
+            &["fault", &number, "target"],
             "of a cut is leader or follower: only a member of a store or a cluster can be cut off from others",
         );
-        check(
-            fault.at.0 + duration.unwrap_or_default() < profile.planned_duration(),
-            &at("at"),
-            &format!("and duration must end before the load does ({})", Span(profile.planned_duration())),
-        );
-        check(
-            timeline[..index].iter().all(|earlier| !earlier.overlaps(fault)),
-            &at("at"),
-            "must not overlap another fault on the same server",
-        );
     }
-    found
+    let load = profile.planned_duration();
+    rules.require(
+        fault.at.0 + duration < load,
+        &["fault", &number, "at"],
+        &format!("and duration must end before the load does ({})", Span(load)),
+    );
+    if profile.faults[..index].iter().any(|earlier| earlier.overlaps(fault)) {
+        rules.refuse(&["fault", &number, "at"], "must not overlap another fault on the same server");
+    }
 }
 
 const TRACE_PATH: &str = "can have the path of a .jsonl, .json or .csv file in [workload]; for any other trace, \
@@ -270,12 +385,11 @@ pub(super) fn is_name_char(c: char) -> bool {
     }
 }
 
-const EXPONENT: &str = "needs an exponent over 0, up to 10";
-
-fn has_valid_exponent(keys: Keys) -> bool {
-    !matches!(keys, Keys::Zipf { exponent, .. } if !(exponent > 0.0 && exponent <= 10.0))
+fn is_name(name: &str, most_chars: usize) -> bool {
+    (1..=most_chars).contains(&name.chars().count()) && name.chars().all(is_name_char)
 }
 
+/// What is wrong with the payload of the workload or of a phase.
 fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
     let has_trace = profile.workload.trace.is_some();
     if let Payload::Trace { path, .. } = payload {
@@ -290,7 +404,7 @@ fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
         }
     }
     let Size(size) = payload.size()?;
-    if size < envelope::LEN as u64 && profile.stamp().is_in_body() {
+    if size < envelope::LEN as u64 && profile.workload.stamp.is_in_body() {
         let least = Size(envelope::LEN as u64);
         return Some(format!(
             "must be at least {least}, since the body begins with a stamp; `workload.stamp = \"header\"` allows less"
@@ -302,18 +416,22 @@ fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
     if size > MAX_PAYLOAD_BYTES {
         return Some(format!("must be at most {}", Size(MAX_PAYLOAD_BYTES)));
     }
-    let random =
-        matches!(payload, Payload::Random { random_ratio, .. } if !(0.0..=1.0).contains(random_ratio));
-    random.then(|| "needs a random_ratio from 0 to 1".to_owned())
+    if let Payload::Random { random_ratio, .. } = payload
+        && !(0.0..=1.0).contains(random_ratio)
+    {
+        return Some("needs a random_ratio from 0 to 1".to_owned());
+    }
+    None
 }
 
+/// What is wrong with the rate of a phase, if it has one.
 fn rate_problem(phase: &Phase, has_trace: bool) -> Option<String> {
     let seconds = phase.duration.0.as_secs_f64();
-    let peak = match phase.rate.as_ref()? {
+    let peak_per_s = match phase.rate.as_ref()? {
         RateShape::Constant(rate) => rate.get(),
         RateShape::Ramp { from, to } => from.get().max(to.get()),
         RateShape::Steps(steps) if steps.is_empty() => return Some("needs at least one step".to_owned()),
-        RateShape::Steps(steps) => steps.iter().map(|r| r.get()).fold(0.0, f64::max),
+        RateShape::Steps(steps) => steps.iter().map(|step| step.get()).fold(0.0, f64::max),
         RateShape::Spike { base, peak, at, lasts } => {
             if at.0 + lasts.0 > phase.duration.0 {
                 return Some(format!("has a spike that ends after the phase ({})", phase.duration));
@@ -329,7 +447,7 @@ fn rate_problem(phase: &Phase, has_trace: bool) -> Option<String> {
         }
         RateShape::Trace(_) => return None,
     };
-    if phase.arrivals == Arrivals::Poisson && peak * seconds > f64::from(MAX_LISTED) {
+    if phase.arrivals == Arrivals::Poisson && peak_per_s * seconds > f64::from(MAX_LISTED) {
         return Some("times duration must be at most 20 million messages with poisson arrivals".to_owned());
     }
     None

@@ -91,15 +91,17 @@ impl Workload {
     /// Expands a payload's trace path into `trace`, with the format from the extension and the default field names. If
     /// the profile sets no `keys`, messages use the trace's keys.
     pub(super) fn adopt_trace(&mut self, sets_keys: bool) {
-        let has_keys = !sets_keys || self.keys == Keys::Trace;
+        let reads_keys = !sets_keys || self.keys == Keys::Trace;
         if self.trace.is_none()
-            && let Some(Payload::Trace { path, .. }) = &mut self.payload
-            && let Some(source) = path.as_deref().and_then(|p| TraceSource::at(p, has_keys))
+            && let Some(Payload::Trace { path: shorthand, .. }) = &mut self.payload
+            && let Some(path) = shorthand
+            && let Some(source) = TraceSource::at(path, reads_keys)
         {
             self.trace = Some(source);
-            *path = None;
+            *shorthand = None;
         }
-        if !sets_keys && self.trace.as_ref().is_some_and(|trace| trace.key.is_some()) {
+        let trace_has_keys = self.trace.as_ref().is_some_and(|trace| trace.key.is_some());
+        if !sets_keys && trace_has_keys {
             self.keys = Keys::Trace;
         }
     }

@@ -7,9 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Consumer;
-use crate::profile::validate::MAX_CLIENTS;
+use crate::profile::validate::{MAX_CLIENTS, Rules};
 use crate::profile::{Consumers, Profile};
 use crate::units::Span;
+
+const EVENTS_MAX: usize = 64;
 
 /// Something that happens to every group of consumers during the load.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,8 +47,26 @@ impl ConsumerEvent {
         self.count.unwrap_or(1).into()
     }
 
+    fn factor(&self) -> f64 {
+        self.factor.unwrap_or(1.0)
+    }
+
     fn end(&self) -> Option<Duration> {
         self.duration.map(|duration| self.at.0 + duration.0)
+    }
+
+    /// A few words for the preview of a run, like `2 slowed 4-fold for 5s`.
+    fn summary(&self) -> String {
+        let change = match self.kind {
+            EventKind::Join => format!("{} more", self.count()),
+            EventKind::Leave => format!("{} fewer", self.count()),
+            EventKind::Slow => format!("{} slowed {}-fold", self.count(), self.factor()),
+            EventKind::LongTransaction => "a long transaction".to_owned(),
+        };
+        match self.duration {
+            Some(duration) => format!("{change} for {duration}"),
+            None => change,
+        }
     }
 }
 
@@ -57,7 +77,7 @@ impl fmt::Display for ConsumerEvent {
         match self.kind {
             EventKind::Join => write!(f, "after {who} joined"),
             EventKind::Leave => write!(f, "after {who} left"),
-            EventKind::Slow => write!(f, "while {who} took {} times as long", self.factor.unwrap_or(1.0)),
+            EventKind::Slow => write!(f, "while {who} took {} times as long", self.factor()),
             EventKind::LongTransaction => f.write_str("while a long transaction held a snapshot"),
         }
     }
@@ -69,6 +89,7 @@ pub(crate) struct Member {
     /// `None` if it is there from the start.
     pub(crate) joins: Option<Duration>,
     pub(crate) leaves: Option<Duration>,
+    /// Each period in which its work takes longer, with the factor.
     slow: Vec<(Range<Duration>, f64)>,
 }
 
@@ -82,10 +103,17 @@ impl Member {
             .fold(1.0, f64::max)
     }
 
+    fn is_present_at(&self, time: Duration) -> bool {
+        let has_joined = self.joins.is_none_or(|joins| joins <= time);
+        let has_left = self.leaves.is_some_and(|leaves| leaves <= time);
+        has_joined && !has_left
+    }
+
     /// How long it is in its group during `period`.
     pub(crate) fn presence(&self, period: &Range<Duration>) -> Duration {
+        let start = self.joins.unwrap_or_default().max(period.start);
         let end = self.leaves.unwrap_or(Duration::MAX).min(period.end);
-        end.saturating_sub(self.joins.unwrap_or_default().max(period.start))
+        end.saturating_sub(start)
     }
 }
 
@@ -94,15 +122,21 @@ impl Consumer {
     pub(crate) fn members(&self, at_first: u16) -> Vec<Member> {
         let mut members = vec![Member::default(); at_first.into()];
         for (event, period) in self.events.iter().zip(self.periods()) {
-            let at = Some(event.at.0);
             let oldest = members.iter_mut().filter(|member| member.leaves.is_none()).take(event.count());
             match event.kind {
                 EventKind::Join => {
-                    members.extend(vec![Member { joins: at, ..Member::default() }; event.count()])
+                    let newcomer = Member { joins: Some(event.at.0), ..Member::default() };
+                    members.extend(vec![newcomer; event.count()]);
                 }
-                EventKind::Leave => oldest.for_each(|member| member.leaves = at),
+                EventKind::Leave => {
+                    for member in oldest {
+                        member.leaves = Some(event.at.0);
+                    }
+                }
                 EventKind::Slow => {
-                    oldest.for_each(|member| member.slow.push((period.clone(), event.factor.unwrap_or(1.0))))
+                    for member in oldest {
+                        member.slow.push((period.clone(), event.factor()));
+                    }
                 }
                 EventKind::LongTransaction => {}
             }
@@ -117,124 +151,150 @@ impl Consumer {
             event.at.0..event.end().or(next).unwrap_or(Duration::MAX)
         })
     }
+
+    /// The most consumers that a group has at one time within `period`, if it begins the load with `at_first`.
+    fn most_members_within(&self, period: &Range<Duration>, at_first: u16) -> usize {
+        // The number changes only at an event.
+        let mut times = vec![period.start];
+        for event in &self.events {
+            if period.contains(&event.at.0) {
+                times.push(event.at.0);
+            }
+        }
+        let members = self.members(at_first);
+        let mut most = 0;
+        for time in times {
+            let present = members.iter().filter(|member| member.is_present_at(time)).count();
+            most = most.max(present);
+        }
+        most
+    }
 }
 
 impl Profile {
-    /// Each event's time, with what happens then.
-    #[doc(hidden)]
+    /// The time of each `[[consumer.event]]`, with a few words on what happens then.
     pub fn consumer_events(&self) -> Vec<(Duration, String)> {
-        let describe = |event: &ConsumerEvent| {
-            let what = match event.kind {
-                EventKind::Join => format!("{} more", event.count()),
-                EventKind::Leave => format!("{} fewer", event.count()),
-                EventKind::Slow => format!("{} slowed {}-fold", event.count(), event.factor.unwrap_or(1.0)),
-                EventKind::LongTransaction => "a long transaction".to_owned(),
-            };
-            (event.at.0, what + &event.duration.map(|span| format!(" for {span}")).unwrap_or_default())
-        };
-        self.consumer().iter().flat_map(|consumer| &consumer.events).map(describe).collect()
+        let Some(consumer) = &self.consumer else { return Vec::new() };
+        consumer.events.iter().map(|event| (event.at.0, event.summary())).collect()
     }
 
-    /// Removes the timeline for a load that prolongs one phase, and keeps the consumers that the phase had: those of its
-    /// second half, at their most.
-    #[doc(hidden)]
-    pub fn settle_in(&mut self, phase: &str) {
-        if let (Some(consumer), Some(at)) =
-            (self.consumer(), self.phases.iter().position(|it| it.name == phase))
+    /// Prepares a load that prolongs the phase of this name. It removes the faults and events, and keeps as many
+    /// consumers as the second half of that phase had at most.
+    pub fn settle_in(&mut self, phase_name: &str) {
+        if let Some(consumer) = &self.consumer
+            && let Some(index) = self.phases.iter().position(|phase| phase.name == phase_name)
         {
-            let end: Duration = self.phases[..=at].iter().map(|it| it.duration.0).sum();
-            let middle = end - self.phases[at].duration.0 / 2;
-            let members = consumer.members(self.workload.consumers);
-            let size = |time| {
-                members
-                    .iter()
-                    .filter(|it| it.joins <= Some(time) && it.leaves.is_none_or(|it| it > time))
-                    .count()
-            };
-            let changes =
-                consumer.events.iter().map(|event| event.at.0).filter(|time| (middle..end).contains(time));
-            let most = changes.map(size).fold(size(middle), usize::max);
-            self.workload.consumers = most.try_into().unwrap_or(u16::MAX);
+            let length = self.phases[index].duration.0;
+            let end = self.planned_start(index) + length;
+            let second_half = end - length / 2..end;
+            let most = consumer.most_members_within(&second_half, self.workload.consumers);
+            self.workload.consumers = u16::try_from(most).unwrap_or(u16::MAX);
         }
         self.clear_timeline();
     }
 
     /// The most consumers that a group has at any time.
-    #[doc(hidden)]
     pub fn most_consumers(&self) -> u16 {
-        let events = self.consumer().into_iter().flat_map(|consumer| &consumer.events);
-        let sizes = events.scan(self.workload.consumers, |size, event| {
+        let mut present = self.workload.consumers;
+        let mut most = present;
+        let Some(consumer) = &self.consumer else { return most };
+        for event in &consumer.events {
+            let count = event.count.unwrap_or(1);
             match event.kind {
-                EventKind::Join => *size = size.saturating_add(event.count.unwrap_or(1)),
-                EventKind::Leave => *size = size.saturating_sub(event.count.unwrap_or(1)),
+                EventKind::Join => present = present.saturating_add(count),
+                EventKind::Leave => present = present.saturating_sub(count),
                 EventKind::Slow | EventKind::LongTransaction => {}
             }
-            Some(*size)
-        });
-        sizes.fold(self.workload.consumers, u16::max)
+            most = most.max(present);
+        }
+        most
     }
 }
 
-pub(super) fn rules(profile: &Profile, consumer: &Consumer, check: &mut dyn FnMut(bool, &[&str], &str)) {
-    let (events, workload) = (&consumer.events, &profile.workload);
-    check(events.len() <= 64, &["consumer", "event"], "may occur at most 64 times");
-    let are_there = profile.phases.iter().all(|phase| phase.consumers != Consumers::Absent);
-    check(events.is_empty() || are_there, &["consumer", "event"], "does not go with absent consumers");
+/// Checks the tables `[[consumer.event]]`, and follows the size of a group through them.
+pub(super) fn check(profile: &Profile, consumer: &Consumer, rules: &mut Rules) {
+    let events = &consumer.events;
+    let workload = &profile.workload;
+    if events.len() > EVENTS_MAX {
+        rules.refuse(&["consumer", "event"], "may occur at most 64 times");
+        return;
+    }
+    if !events.is_empty() && profile.phases.iter().any(|phase| phase.consumers == Consumers::Absent) {
+        rules.refuse(&["consumer", "event"], "does not go with absent consumers");
+    }
+
     let groups = usize::from(workload.topics) * usize::from(workload.groups);
-    let (mut joined, mut left) = (usize::from(workload.consumers), 0);
-    for (index, event) in events.iter().enumerate().take(64) {
-        let place = index.to_string();
-        let at = |key| ["consumer", "event", place.as_str(), key];
-        check(
-            events[..index].iter().all(|earlier| earlier.at <= event.at),
-            &at("at"),
-            "must not be before the event above it",
-        );
-        check(
-            event.end().unwrap_or(event.at.0) < profile.planned_duration(),
-            &at("at"),
-            &format!("and duration must end before the load does ({})", Span(profile.planned_duration())),
-        );
-        if matches!(event.kind, EventKind::Slow | EventKind::LongTransaction) {
-            check(event.end() > Some(event.at.0), &at("kind"), "needs a duration, for instance \"5s\"");
-        } else {
-            check(event.duration.is_none(), &at("duration"), "goes with slow and long-transaction");
+    let mut have_joined = usize::from(workload.consumers);
+    let mut have_left = 0;
+    for (index, event) in events.iter().enumerate() {
+        check_times(events, index, profile.planned_duration(), rules);
+        let number = index.to_string();
+        let count_key = ["consumer", "event", &number, "count"];
+        let kind_key = ["consumer", "event", &number, "kind"];
+        if event.factor.is_some() && event.kind != EventKind::Slow {
+            rules.refuse(&["consumer", "event", &number, "factor"], "goes with slow");
         }
-        check(event.factor.is_none() || event.kind == EventKind::Slow, &at("factor"), "goes with slow");
-        check(event.count() >= 1, &at("count"), "must be at least 1");
+        rules.require(event.count() >= 1, &count_key, "must be at least 1");
         match event.kind {
             EventKind::Join => {
-                joined += event.count();
-                check(
-                    joined.saturating_mul(groups) <= MAX_CLIENTS as usize,
-                    &at("count"),
+                have_joined += event.count();
+                rules.require(
+                    have_joined.saturating_mul(groups) <= MAX_CLIENTS as usize,
+                    &count_key,
                     "must not bring the consumers of all groups and topics above 10000",
                 );
             }
             EventKind::Leave => {
-                left += event.count();
-                check(left < joined, &at("count"), "must leave at least one consumer in the group");
+                have_left += event.count();
+                rules.require(
+                    have_left < have_joined,
+                    &count_key,
+                    "must leave at least one consumer in the group",
+                );
             }
             EventKind::Slow => {
-                check(
-                    left + event.count() <= joined,
-                    &at("count"),
+                rules.require(
+                    have_left + event.count() <= have_joined,
+                    &count_key,
                     "must be at most the consumers in the group",
                 );
-                check(
-                    event.factor.is_some_and(|factor| (1.0..=1_000.0).contains(&factor)),
-                    &at("kind"),
-                    "needs a factor from 1 to 1000",
-                );
-                check(
+                let has_valid_factor = event.factor.is_some_and(|factor| (1.0..=1_000.0).contains(&factor));
+                rules.require(has_valid_factor, &kind_key, "needs a factor from 1 to 1000");
+                rules.require(
                     !consumer.work.mean().is_zero(),
-                    &at("kind"),
+                    &kind_key,
                     "needs a `work` in [consumer] to multiply",
                 );
             }
             EventKind::LongTransaction => {
-                check(event.count.is_none(), &at("count"), "goes with join, leave and slow")
+                rules.require(event.count.is_none(), &count_key, "goes with join, leave and slow");
             }
         }
+    }
+}
+
+/// Checks `at` and `duration` of the event at `index`, in a load that lasts for `load`.
+fn check_times(events: &[ConsumerEvent], index: usize, load: Duration, rules: &mut Rules) {
+    let event = &events[index];
+    let number = index.to_string();
+    let at_key = ["consumer", "event", &number, "at"];
+    let is_in_order = events[..index].iter().all(|earlier| earlier.at <= event.at);
+    rules.require(is_in_order, &at_key, "must not be before the event above it");
+    rules.require(
+        event.end().unwrap_or(event.at.0) < load,
+        &at_key,
+        &format!("and duration must end before the load does ({})", Span(load)),
+    );
+    match event.kind {
+        EventKind::Slow | EventKind::LongTransaction => rules.require(
+            event.duration.is_some_and(|duration| !duration.0.is_zero()),
+            &["consumer", "event", &number, "kind"],
+            "needs a duration, for instance \"5s\"",
+        ),
+        EventKind::Join | EventKind::Leave => rules.require(
+            event.duration.is_none(),
+            &["consumer", "event", &number, "duration"],
+            "goes with slow and long-transaction",
+        ),
     }
 }

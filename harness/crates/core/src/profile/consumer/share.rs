@@ -22,11 +22,11 @@ impl FromStr for Share {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let percent = text.strip_suffix('%').and_then(|number| number.trim().parse().ok());
-        percent
-            .filter(|percent| (0.0..=100.0).contains(percent))
-            .map(|percent| Self { percent })
-            .ok_or_else(|| format!("`{text}` is not a share from \"0%\" to \"100%\""))
+        let number = text.strip_suffix('%').and_then(|number| number.trim().parse().ok());
+        match number {
+            Some(percent) if (0.0..=100.0).contains(&percent) => Ok(Self { percent }),
+            _ => Err(format!("`{text}` is not a share from \"0%\" to \"100%\"")),
+        }
     }
 }
 

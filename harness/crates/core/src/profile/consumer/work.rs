@@ -34,7 +34,8 @@ impl Work {
 
     /// The mean time of an attempt.
     pub fn mean(self) -> Duration {
-        self.scaled(|sigma| sigma * sigma / 2.0)
+        let Some(sigma) = self.sigma() else { return self.0.median.0 };
+        self.0.median.0.mul_f64((sigma * sigma / 2.0).exp())
     }
 
     pub(super) fn p99(self) -> Span {
@@ -43,16 +44,15 @@ impl Work {
 
     /// The time for two uniform draws between 0 and 1, by the Box-Muller transform.
     pub(crate) fn draw(self, [radius, angle]: [f64; 2]) -> Duration {
-        self.scaled(|sigma| sigma * ((-2.0 * radius.ln()).sqrt() * (TAU * angle).cos()).min(Z_MAX))
+        let Some(sigma) = self.sigma() else { return self.0.median.0 };
+        let standard_normal = (-2.0 * radius.ln()).sqrt() * (TAU * angle).cos();
+        self.0.median.0.mul_f64((sigma * standard_normal.min(Z_MAX)).exp())
     }
 
-    fn scaled(self, exponent: impl FnOnce(f64) -> f64) -> Duration {
+    /// The standard deviation of the time's logarithm; `None` if every attempt takes the same time.
+    fn sigma(self) -> Option<f64> {
         let Percentiles { median: Span(median), p99: Span(p99) } = self.0;
-        if median == p99 {
-            median
-        } else {
-            median.mul_f64(exponent(p99.div_duration_f64(median).ln() / Z_P99).exp())
-        }
+        if median == p99 { None } else { Some(p99.div_duration_f64(median).ln() / Z_P99) }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use queuebench_testcontainers::{DiskFault, LinkFault, Server};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use crate::units::Span;
 /// A `[[fault]]` of a profile, with all its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "table::FaultTable", into = "table::FaultTable")]
-#[non_exhaustive]
 pub struct ScheduledFault {
     /// When it starts, counted from the start of the load, warm-up included.
     pub at: Span,
@@ -30,7 +30,6 @@ pub struct ScheduledFault {
 
 /// What a fault does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FaultAction {
     /// It breaks a server or a client in this way.
     Basic(FaultKind),
@@ -54,7 +53,6 @@ impl FaultAction {
     }
 
     /// `None` for an upgrade, and for a test's own fault.
-    #[doc(hidden)]
     pub fn basic_kind(&self) -> Option<FaultKind> {
         match self {
             Self::Basic(kind) => Some(*kind),
@@ -70,17 +68,14 @@ impl ScheduledFault {
     }
 
     /// The release that it changes to, if it is an upgrade.
-    #[doc(hidden)]
     pub fn release(&self) -> Option<&str> {
         match &self.action {
             FaultAction::Upgrade(release) => Some(release),
             FaultAction::Basic(_) | FaultAction::Own(_) => None,
         }
     }
-}
 
-#[doc(hidden)]
-impl ScheduledFault {
+    /// Whether it is of this kind, with the same parameters.
     pub fn is(&self, kind: FaultKind) -> bool {
         self.action.basic_kind() == Some(kind)
     }
@@ -95,20 +90,34 @@ impl ScheduledFault {
         self.release().is_some() || self.is(FaultKind::RollingRestart)
     }
 
+    /// Whether it hits a client and no server.
     pub fn hits_client(&self) -> bool {
         self.action.basic_kind().is_some_and(FaultKind::hits_client)
     }
 
+    /// Whether the server's unflushed writes are lost.
     pub fn cuts_power(&self) -> bool {
         self.action.basic_kind().is_some_and(FaultKind::cuts_power)
     }
 
+    /// What it does to the links between members, if anything.
     pub fn of_links(&self) -> Option<LinkFault> {
         self.action.basic_kind()?.of_links()
     }
 
+    /// What it does to a running server's disk, if anything.
     pub fn of_disk(&self) -> Option<DiskFault> {
         self.action.basic_kind()?.of_disk()
+    }
+
+    /// Whether it needs proxies between the members. Disconnecting a container from its network can only isolate that
+    /// one member.
+    pub(in crate::profile) fn needs_proxies(&self) -> bool {
+        if self.is(FaultKind::Cut) {
+            matches!(self.target, Some(FaultTarget::Minority | FaultTarget::Majority))
+        } else {
+            self.of_links().is_some()
+        }
     }
 
     /// Whether a server ends and starts again, and so may come back without its data.
@@ -154,13 +163,20 @@ impl ScheduledFault {
         if self.is_own() || other.is_own() {
             return false;
         }
-        let end = |fault: &Self| fault.at.0 + fault.duration.map(|span| span.0).unwrap_or_default();
-        let hit_other_children = self.child.is_some() && other.child.is_some() && self.child != other.child;
-        // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
-        // separately.
-        let members = self.member().is_some() || other.member().is_some();
-        let same = self.target.is_none() || other.target.is_none() || self.target == other.target || members;
-        !hit_other_children && same && self.at.0 <= end(other) && other.at.0 <= end(self)
+        let hit_different_children =
+            self.child.is_some() && other.child.is_some() && self.child != other.child;
+        // Only faults that name their servers are known to be apart. After a fault on a member, the leader is unknown.
+        let hit_different_servers = match (self.target, other.target) {
+            (Some(FaultTarget::Server(own)), Some(FaultTarget::Server(others))) => own != others,
+            _ => false,
+        };
+        let share_time = self.at.0 <= other.planned_end() && other.at.0 <= self.planned_end();
+        share_time && !hit_different_children && !hit_different_servers
+    }
+
+    /// When it is undone, counted from the start of the load. For a fault without a duration, that is its start.
+    fn planned_end(&self) -> Duration {
+        self.at.0 + self.duration.map(|span| span.0).unwrap_or_default()
     }
 }
 

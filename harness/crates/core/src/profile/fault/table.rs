@@ -79,136 +79,178 @@ impl TryFrom<FaultTable> for ScheduledFault {
     type Error = String;
 
     fn try_from(table: FaultTable) -> Result<Self, String> {
-        let FaultTable {
-            at,
-            kind: word,
-            target,
-            duration,
-            latency,
-            jitter,
-            loss,
-            bandwidth,
-            version,
-            child,
+        let is_own = matches!(table.kind, FaultAction::Own(_));
+        if is_own != table.name.is_some() {
+            return Err(
+                "`name` and the kind own are only for the faults of `LoadTest::fault_with`".to_owned()
+            );
+        }
+        if let Some(name) = table.name {
+            return Ok(Self::new(table.at, FaultAction::Own(name)));
+        }
+
+        table.check_fault_of_client()?;
+        let degradation = table.degradation()?;
+        let action = match table.kind {
+            FaultAction::Basic(kind) => table.basic_action(kind, degradation)?,
+            _ => table.upgrade_action(degradation)?,
+        };
+        let server_settings = table.server_settings.as_ref().map(flat_settings).transpose()?;
+        Ok(Self {
+            at: table.at,
+            action,
+            target: table.target,
+            duration: table.duration,
+            child: table.child,
             server_settings,
-            name,
-        } = table;
-        match (&word, name) {
-            (FaultAction::Own(_), Some(name)) => return Ok(Self::new(at, FaultAction::Own(name))),
-            (FaultAction::Own(_), None) | (_, Some(_)) => {
-                return Err(
-                    "`name` and the kind own are only for the faults of `LoadTest::fault_with`".to_owned()
-                );
-            }
-            (_, None) => {}
-        }
-        let kind = word.basic_kind();
-        let hits_client = kind.is_some_and(FaultKind::hits_client);
-        if hits_client && child.is_some() {
-            return Err(format!("a {} hits a client, so it takes no `child`", word.name()));
-        }
-        let [latency, jitter] = [latency, jitter].map(|span| span.map_or(Duration::ZERO, |span| span.0));
-        if latency.max(jitter) > LONGEST_DELAY {
-            return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
-        }
-        if hits_client && (target.is_some() || duration.is_some()) {
-            return Err(format!("a {} takes no `target` and no `duration`", word.name()));
-        }
-        let loss_ppm = loss.as_deref().map_or(Ok(0), loss_ppm)?;
-        let link = Degradation {
-            latency,
-            jitter,
-            loss_ppm,
-            bandwidth: bandwidth.as_deref().map(bytes_per_s).transpose()?,
-        };
-        let none = Degradation::default();
-        let kind = match kind {
-            Some(FaultKind::SlowLink(_)) if link != none => Ok(Some(FaultKind::SlowLink(link))),
-            Some(FaultKind::SlowLink(_)) => {
-                Err("a slow-link needs `latency`, `jitter`, `loss` or `bandwidth`")
-            }
-            Some(FaultKind::SlowDisk(_)) if link != none && link == (Degradation { latency, ..none }) => {
-                Ok(Some(FaultKind::SlowDisk(latency)))
-            }
-            Some(FaultKind::SlowDisk(_)) => {
-                Err("a slow-disk takes a `latency`, for instance \"50ms\", and no other figure")
-            }
-            other if link == none => Ok(other),
-            _ => Err(
-                "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk",
-            ),
-        }?;
-        let action = match (kind, version) {
-            (Some(kind), None) => FaultAction::Basic(kind),
-            (Some(_), Some(_)) => return Err("`version` goes with upgrade".to_owned()),
-            (None, None) => {
-                return Err("an upgrade needs a `version`, for instance \"2.12.1\"".to_owned());
-            }
-            (None, Some(release)) => {
-                if !matches!(target, None | Some(FaultTarget::All | FaultTarget::Server(_))) {
-                    return Err(
-                        "an upgrade changes all members, so its `target` can only name a server".to_owned()
-                    );
-                }
-                FaultAction::Upgrade(release)
-            }
-        };
-        if server_settings.is_some() && matches!(action, FaultAction::Basic(_)) {
-            return Err("`server_settings` goes with upgrade".to_owned());
-        }
-        let server_settings = server_settings.as_ref().map(flat_settings).transpose()?;
-        Ok(Self { at, action, target, duration, child, server_settings })
+        })
     }
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "at most a million")]
-fn loss_ppm(text: &str) -> Result<u32, String> {
-    let percent = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
-    let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
-    let percent =
-        percent.ok_or_else(|| format!("`loss` is {text:?}; want a share from \"0%\" to \"100%\""))?;
-    Ok((percent * PPM_PER_PERCENT).round() as u32)
+const MISPLACED_DEGRADATION: &str =
+    "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk";
+
+impl FaultTable {
+    /// A fault that kills a client takes none of the keys that choose a server.
+    fn check_fault_of_client(&self) -> Result<(), String> {
+        if !self.kind.basic_kind().is_some_and(FaultKind::hits_client) {
+            return Ok(());
+        }
+        let kind = self.kind.name();
+        if self.child.is_some() {
+            return Err(format!("a {kind} hits a client, so it takes no `child`"));
+        }
+        if self.target.is_some() || self.duration.is_some() {
+            return Err(format!("a {kind} takes no `target` and no `duration`"));
+        }
+        Ok(())
+    }
+
+    /// Reads `latency`, `jitter`, `loss` and `bandwidth`. Without any of them, the result is the default.
+    fn degradation(&self) -> Result<Degradation, String> {
+        let latency = self.latency.map(|span| span.0).unwrap_or_default();
+        let jitter = self.jitter.map(|span| span.0).unwrap_or_default();
+        if latency > LONGEST_DELAY || jitter > LONGEST_DELAY {
+            return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
+        }
+        let loss_ppm = self.loss.as_deref().map(loss_ppm).transpose()?.unwrap_or(0);
+        let bandwidth = self.bandwidth.as_deref().map(bytes_per_s).transpose()?;
+        Ok(Degradation { latency, jitter, loss_ppm, bandwidth })
+    }
+
+    /// The action for any kind but an upgrade. A slow link or disk gets its parameters from `degradation`.
+    fn basic_action(&self, kind: FaultKind, degradation: Degradation) -> Result<FaultAction, &'static str> {
+        let has_degradation = degradation != Degradation::default();
+        let kind = match kind {
+            FaultKind::SlowLink(_) => {
+                if !has_degradation {
+                    return Err("a slow-link needs `latency`, `jitter`, `loss` or `bandwidth`");
+                }
+                FaultKind::SlowLink(degradation)
+            }
+            FaultKind::SlowDisk(_) => {
+                let only_latency = Degradation { latency: degradation.latency, ..Degradation::default() };
+                if !has_degradation || degradation != only_latency {
+                    return Err("a slow-disk takes a `latency`, for instance \"50ms\", and no other figure");
+                }
+                FaultKind::SlowDisk(degradation.latency)
+            }
+            _ if has_degradation => return Err(MISPLACED_DEGRADATION),
+            other => other,
+        };
+        if self.version.is_some() {
+            return Err("`version` goes with upgrade");
+        }
+        if self.server_settings.is_some() {
+            return Err("`server_settings` goes with upgrade");
+        }
+        Ok(FaultAction::Basic(kind))
+    }
+
+    fn upgrade_action(&self, degradation: Degradation) -> Result<FaultAction, &'static str> {
+        if degradation != Degradation::default() {
+            return Err(MISPLACED_DEGRADATION);
+        }
+        let Some(release) = &self.version else {
+            return Err("an upgrade needs a `version`, for instance \"2.12.1\"");
+        };
+        if !matches!(self.target, None | Some(FaultTarget::All | FaultTarget::Server(_))) {
+            return Err("an upgrade changes all members, so its `target` can only name a server");
+        }
+        Ok(FaultAction::Upgrade(release.clone()))
+    }
+
+    /// Writes each part of `degradation` that has an effect.
+    fn set_degradation(&mut self, degradation: Degradation) {
+        if !degradation.latency.is_zero() {
+            self.latency = Some(Span(degradation.latency));
+        }
+        if !degradation.jitter.is_zero() {
+            self.jitter = Some(Span(degradation.jitter));
+        }
+        if degradation.loss_ppm > 0 {
+            self.loss = Some(format!("{}%", f64::from(degradation.loss_ppm) / PPM_PER_PERCENT));
+        }
+        if let Some(bytes) = degradation.bandwidth {
+            self.bandwidth = Some(format!("{}/s", Size(bytes)));
+        }
+    }
 }
 
+/// Reads a share like `0.5%` as parts per million.
+#[expect(clippy::cast_possible_truncation, reason = "at most a million")]
+fn loss_ppm(text: &str) -> Result<u32, String> {
+    let number = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
+    match number {
+        Some(percent) if (0.0..=100.0).contains(&percent) => Ok((percent * PPM_PER_PERCENT).round() as u32),
+        _ => Err(format!("`loss` is {text:?}; want a share from \"0%\" to \"100%\"")),
+    }
+}
+
+/// Reads a bandwidth like `1MiB/s`.
 fn bytes_per_s(text: &str) -> Result<u64, String> {
-    let size = text.split_once('/').filter(|(_, time)| spelling::nanoseconds(time.trim()) == Some(1e9));
-    // On a link, `Mb` and a bare number may mean bits.
-    let size = size.map(|(size, _)| size).filter(|size| size.trim_end().ends_with('B'));
-    let size = size.and_then(|size| size.parse::<Size>().ok()).filter(|size| size.0 > 0);
-    size.map(|size| size.0)
-        .ok_or_else(|| format!("`bandwidth` is {text:?}; want bytes a second, like \"1MiB/s\""))
+    if let Some((amount, time)) = text.split_once('/')
+        && spelling::nanoseconds(time.trim()) == Some(1e9)
+        // On a link, `Mb` and a bare number may mean bits.
+        && amount.trim_end().ends_with('B')
+        && let Ok(Size(bytes)) = amount.parse()
+        && bytes > 0
+    {
+        return Ok(bytes);
+    }
+    Err(format!("`bandwidth` is {text:?}; want bytes a second, like \"1MiB/s\""))
 }
 
 impl From<ScheduledFault> for FaultTable {
     fn from(fault: ScheduledFault) -> Self {
-        let version = fault.release().map(str::to_owned);
-        let ScheduledFault { at, action, target, duration, child, server_settings } = fault;
-        let server_settings =
-            server_settings.map(|all| all.into_iter().map(|(key, value)| (key, value.into())).collect());
-        let name = if let FaultAction::Own(name) = &action { Some(name.clone()) } else { None };
-        let link = match action.basic_kind() {
-            Some(FaultKind::SlowLink(link)) => link,
-            Some(FaultKind::SlowDisk(latency)) => Degradation { latency, ..Degradation::default() },
-            _ => Degradation::default(),
+        let mut table = Self {
+            at: fault.at,
+            kind: fault.action.clone(),
+            target: fault.target,
+            duration: fault.duration,
+            latency: None,
+            jitter: None,
+            loss: None,
+            bandwidth: None,
+            version: None,
+            child: fault.child,
+            server_settings: None,
+            name: None,
         };
-        let [latency, jitter] =
-            [link.latency, link.jitter].map(|time| (!time.is_zero()).then_some(Span(time)));
-        let loss = (link.loss_ppm > 0).then(|| format!("{}%", f64::from(link.loss_ppm) / PPM_PER_PERCENT));
-        let bandwidth = link.bandwidth.map(|bytes| format!("{}/s", Size(bytes)));
-        Self {
-            at,
-            kind: action,
-            target,
-            duration,
-            latency,
-            jitter,
-            loss,
-            bandwidth,
-            version,
-            child,
-            server_settings,
-            name,
+        match fault.action {
+            FaultAction::Basic(FaultKind::SlowLink(degradation)) => table.set_degradation(degradation),
+            FaultAction::Basic(FaultKind::SlowDisk(latency)) => {
+                table.set_degradation(Degradation { latency, ..Degradation::default() });
+            }
+            FaultAction::Basic(_) => {}
+            FaultAction::Upgrade(release) => table.version = Some(release),
+            FaultAction::Own(name) => table.name = Some(name),
         }
+        if let Some(settings) = fault.server_settings {
+            table.server_settings =
+                Some(settings.into_iter().map(|(key, value)| (key, value.into())).collect());
+        }
+        table
     }
 }
 

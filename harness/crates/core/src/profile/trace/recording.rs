@@ -31,7 +31,7 @@ const MAGIC: &[u8; 16] = b"queuebench trace";
 
 /// A trace in order of time.
 #[derive(Default)]
-pub(crate) struct Recording {
+pub struct Recording {
     /// The distinct keys, in order of first appearance.
     pub(crate) keys: KeyNames,
     records: Vec<Record>,

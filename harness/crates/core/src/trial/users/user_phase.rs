@@ -151,7 +151,7 @@ impl<P: Publisher> PhaseState<P> {
         let slot = u64::try_from(user.get_iterations()).unwrap_or(0) + user.weighted_users_index as u64;
         let due = ScheduledSend { phase: self.phase, slot, at: None, place };
         let prepared =
-            self.sender.lock().as_mut().map(|sender| sender.prepare(&due, Some(bodies.of_slot(slot))));
+            self.sender.lock().as_mut().map(|sender| sender.prepare(&due, bodies.shared_body(slot)));
         let Some((message, sent)) = prepared else {
             self.settlement.in_flight.free(place);
             return Ok(());

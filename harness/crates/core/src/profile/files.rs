@@ -1,0 +1,181 @@
+//! The files that a profile names: payloads, a service's messages, and a trace.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::validate::MAX_PRODUCER_KEYS;
+use super::{Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
+use crate::clock;
+use crate::units::Size;
+
+/// Room for the stamp's header, with its name and framing.
+const STAMP_HEADER_BYTES: usize = 160;
+
+impl Profile {
+    /// Reads the profile's trace and payload files, to find errors before a run starts. Returns the length of the
+    /// longest message.
+    ///
+    /// # Errors
+    /// The first file that cannot be read, with the line where that is known.
+    pub fn check_files(&self) -> Result<Size, ProfileError> {
+        let (longest, _trace_summary) = self.check_files_verbose(&mut |_| ())?;
+        Ok(longest)
+    }
+
+    /// Like `check_files`, but also returns a summary of the trace. Reports progress and warnings to `say`.
+    ///
+    /// # Errors
+    /// As [`check_files`](Self::check_files).
+    pub fn check_files_verbose(
+        &self,
+        say: &mut dyn FnMut(&str),
+    ) -> Result<(Size, Option<String>), ProfileError> {
+        let trace = self.read_trace(say)?;
+        if let Some(trace) = &trace {
+            for phase in &self.phases {
+                if let Some(note) = note_on_unsent_records(phase, trace) {
+                    say(&note);
+                }
+            }
+        }
+        let longest = match self.message_outline()? {
+            Some(messages) => {
+                if let Some(warning) = &messages.warning {
+                    say(&format!("warning: {warning}"));
+                }
+                messages.longest
+            }
+            None => self.longest_payload(trace.as_deref())?,
+        };
+        Ok((longest, trace.map(|trace| trace.summary())))
+    }
+
+    /// The longest message among the payloads of the phases, the users and the workload. Reads their files.
+    fn longest_payload(&self, trace: Option<&Recording>) -> Result<Size, ProfileError> {
+        let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
+        let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
+        let mut longest = Size(0);
+        for payload in of_phases.chain(of_users).chain([self.workload.payload()]) {
+            longest = longest.max(payload.longest(trace)?);
+        }
+        Ok(longest)
+    }
+
+    /// The bytes that a server must accept for the longest message. It leaves out a file that cannot be read, which
+    /// [`check_files`](Self::check_files) reports.
+    pub fn longest_message(&self) -> usize {
+        // A trace that was shared is not loaded again for this.
+        let in_files = self.source.longest.or_else(|| self.check_files().ok()).unwrap_or(Size(0));
+        let stated = self.workload.payload().size().unwrap_or(Size(0));
+        let body_bytes = usize::try_from(in_files.max(stated).0).unwrap_or_default();
+        // Some servers count the headers too.
+        let header_bytes = if self.workload.stamp.is_in_body() { 0 } else { STAMP_HEADER_BYTES };
+        body_bytes + header_bytes
+    }
+
+    /// The profile's trace, if it has one. The first read is cached.
+    pub(crate) fn read_trace(
+        &self,
+        say: &mut dyn FnMut(&str),
+    ) -> Result<Option<Arc<Recording>>, ProfileError> {
+        let Some(source) = &self.workload.trace else { return Ok(None) };
+        let needs_times = self.phases.iter().any(|phase| matches!(phase.rate, Some(RateShape::Trace(_))));
+        if let Some((cached_source, cached_needs_times, recording)) = self.source.trace.get()
+            && cached_source == source
+            && *cached_needs_times == needs_times
+        {
+            return Ok(Some(Arc::clone(recording)));
+        }
+
+        let recording = Arc::new(Recording::read(source, needs_times, say)?);
+        let producer_keys = recording.keys.len() as u64 * u64::from(self.workload.all_producers());
+        if self.workload.keys == Keys::Trace && producer_keys > MAX_PRODUCER_KEYS {
+            return Err(ProfileError::unreadable(
+                &source.path.display().to_string(),
+                "it has more than 10 million pairs of producer and key, whose order cannot all be proven",
+            ));
+        }
+        // If the cache has another trace already, it keeps that one.
+        let _ = self.source.trace.set((source.clone(), needs_times, Arc::clone(&recording)));
+        Ok(Some(recording))
+    }
+
+    /// Writes the trace to `folder` in a binary form that the trials' processes load without parsing. Points the
+    /// profile at that file and drops the cached trace.
+    ///
+    /// # Errors
+    /// When the trace cannot be read or the copy cannot be written.
+    pub fn share_trace(&mut self, folder: &Path) -> Result<(), ProfileError> {
+        let Some(recording) = self.read_trace(&mut |_| ())? else { return Ok(()) };
+        let path = folder.join("trace.recording");
+        if let Err(error) = std::fs::create_dir_all(folder).and_then(|()| recording.write(&path)) {
+            return Err(ProfileError::without_line(
+                &path.display().to_string(),
+                format!("cannot be written: {error}"),
+            ));
+        }
+        self.source.longest = self.check_files().ok();
+        self.source.trace = Arc::default();
+        if let Some(trace) = &mut self.workload.trace {
+            trace.path = path;
+        }
+        Ok(())
+    }
+
+    /// Makes all paths absolute, so that the profile works wherever its text is saved.
+    #[must_use]
+    pub fn with_absolute_paths(mut self) -> Self {
+        // Under `--on`, the paths are those of the runner's machine.
+        if let Some(runner) = RunnerFiles::of_process() {
+            self.resolve_paths(&runner.current);
+        } else if let Ok(current) = std::env::current_dir() {
+            self.resolve_paths(&current);
+        }
+        self
+    }
+
+    /// The paths of its payload, message and trace files.
+    pub fn input_files_mut(&mut self) -> Vec<&mut PathBuf> {
+        let of_phases = self.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
+        let of_users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
+        let mut paths = Vec::new();
+        for payload in of_phases.chain(of_users).chain(&mut self.workload.payload) {
+            if let Payload::File { path, .. } = payload {
+                paths.push(path);
+            }
+        }
+        if let Some(trace) = &mut self.workload.trace {
+            paths.push(&mut trace.path);
+        }
+        if let Some(message) = &mut self.workload.message {
+            paths.push(&mut message.path);
+        }
+        paths
+    }
+
+    /// Puts `base` in front of each relative path, also in the subjects' tables.
+    pub(super) fn resolve_paths(&mut self, base: &Path) {
+        for path in self.input_files_mut() {
+            *path = base.join(&path);
+        }
+        for (name, subject) in &mut self.subjects {
+            subject_table::resolve_directory(name, subject, base);
+            subject_table::resolve_server_file(subject, base);
+        }
+    }
+}
+
+/// A note for the user if the phase ends before its trace does. The rush may be in the part that nobody sends.
+fn note_on_unsent_records(phase: &Phase, trace: &Recording) -> Option<String> {
+    let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
+    let sent = trace.due_before(clock::nanos(phase.duration.0), pace.speed);
+    let all = trace.len();
+    if sent >= all {
+        return None;
+    }
+    let name = &phase.name;
+    let whole_s = trace.period_ns(pace.speed).div_ceil(1_000_000_000);
+    Some(format!(
+        "note: phase {name} ends after {sent} of the trace's {all} messages; all take a `duration` of {whole_s}s"
+    ))
+}
