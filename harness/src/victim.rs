@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use parking_lot::Mutex;
 use queuebench_queue::client::{Client, Visit};
 use queuebench_queue::message::Message;
-use queuebench_queue::{Options, Producer, Queue, QueueConfig, Subscriber as _};
+use queuebench_queue::{Producer, Queue, QueueConfig, Subscriber as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -99,11 +99,12 @@ impl Victim {
         config.among(0);
         config.distinguish("victim");
         // At the interval of the trial's consumers, a victim might always poll just after one of them and get nothing.
-        let eager = config.clone().with_option("poll_interval_ms", 1);
-        let can_poll = kind == FaultKind::KillConsumer && eager.validate().is_ok();
-        tokio::select! {
-            ended = Box::pin(work.with(config)) => ended,
-            ended = Box::pin(work.with(eager)), if can_poll => ended,
+        match config.with_fastest_polling() {
+            Some(eager) if kind == FaultKind::KillConsumer => tokio::select! {
+                ended = Box::pin(work.with(config)) => ended,
+                ended = Box::pin(work.with(eager)) => ended,
+            },
+            _ => Box::pin(work.with(config)).await,
         }
     }
 }
@@ -120,11 +121,7 @@ impl Visit for Work {
     type Output = Pin<Box<dyn Future<Output = anyhow::Result<()>>>>;
 
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output {
-        self.visit_with::<C>(config, Options::NONE)
-    }
-
-    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Self::Output {
-        let connecting = C::connect_with(config.clone(), options.clone());
+        let connecting = C::connect(config.clone());
         Box::pin(async move { self.on(connecting.await?).await })
     }
 }

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
-use queuebench_queue::{
-    Acknowledge, Credentials, DepthError, Durability, Options, QueueError, SubscribeOptions,
-};
+use queuebench_queue::{Acknowledge, Credentials, DepthError, Durability, QueueError, SubscribeOptions};
 use queuebench_testcontainers::{Running, StartOptions, Via, start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
@@ -30,15 +28,10 @@ pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C
         durability: Durability::ProcessCrash,
         ..QueueSpec::new(&name, address)
     }));
-    let mut options = Options::default();
     for (key, value) in settings.as_object().unwrap().clone() {
-        if C::is_option(&key, &value) {
-            options = options.with(&key, value);
-        } else {
-            config[key] = value;
-        }
+        config[key] = value;
     }
-    C::connect_with(serde_json::from_value(config).unwrap(), options).await
+    C::connect(serde_json::from_value(config).unwrap()).await
 }
 
 pub(crate) fn options(prefetch: usize) -> SubscribeOptions {

@@ -7,7 +7,7 @@ use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::guest::{Findings, examine};
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::{Postgres, PostgresConfig};
-use queuebench_queue::{Durability, Options, Outcome, Producer, Queue as _, QueueConfig, conformance};
+use queuebench_queue::{ClientKind, Durability, Outcome, Producer, Queue as _, QueueConfig, conformance};
 use queuebench_testcontainers::External;
 use serde_json::json;
 
@@ -24,7 +24,7 @@ fn at(url: &str) -> PostgresConfig {
 
 /// Publishes one message with the stock client.
 async fn publish_stock(config: PostgresConfig) -> Result<Outcome, queuebench_queue::QueueError> {
-    let queue = Postgres::connect_with(config, Options::default().with("client", "stock")).await?;
+    let queue = Postgres::open(PostgresConfig { client: ClientKind::Stock, ..config }).await?;
     Ok(Producer::open(&queue, 1).await?.publish(Message::new("x")).await.unwrap().await)
 }
 

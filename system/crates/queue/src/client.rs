@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::names::Meaning;
-use crate::{Abilities, Durability, Options, Queue, QueueError};
+use crate::{Abilities, Durability, Queue, QueueError};
 
 /// A backend's client: how its queues are described and opened.
 pub trait Client: Queue + Sized {
@@ -35,8 +35,6 @@ pub trait Client: Queue + Sized {
     const SERVER: Option<&'static str> = None;
     /// Whether a queue of your own lives in the process of its clients. It is then ranked with `memory`.
     const IN_PROCESS: bool = false;
-    /// The keys of the backend's [`Options`].
-    const OPTIONS: &'static [&'static str] = &[];
     /// Other words for a built-in backend.
     #[doc(hidden)]
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[];
@@ -63,7 +61,7 @@ pub trait Client: Queue + Sized {
     fn distinguish(_config: &mut Self::Config, _client: &str) {}
 
     /// What a queue with these settings can do, and its limits. A run skips a subject that lacks what the load needs.
-    fn abilities(_config: &Self::Config, _options: &Options) -> Abilities {
+    fn abilities(_config: &Self::Config) -> Abilities {
         Abilities::default()
     }
 
@@ -78,44 +76,12 @@ pub trait Client: Queue + Sized {
         Vec::new()
     }
 
-    /// [`changed_defaults`](Self::changed_defaults) with options.
-    #[doc(hidden)]
-    fn changed_defaults_with(config: &Self::Config, _options: &Options) -> Vec<String> {
-        Self::changed_defaults(config)
-    }
-
     /// Adds the credentials to `settings`. It works on JSON because typed settings do not serialise their secrets.
     fn admit(_settings: &mut Value, _credentials: &Credentials) {}
 
     /// Calls `visitor` with the client that the settings select. A backend may have several clients.
     fn choose<V: Visit>(config: &Self::Config, visitor: V) -> V::Output {
         visitor.visit::<Self>(config)
-    }
-
-    /// Whether a setting is one of the [`Options`]. A field of the configuration can be, for a value that it cannot hold.
-    fn is_option(key: &str, _value: &Value) -> bool {
-        Self::OPTIONS.contains(&key)
-    }
-
-    /// [`connect`](Self::connect) with options.
-    fn connect_with(
-        config: Self::Config,
-        _options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        Self::connect(config)
-    }
-
-    /// [`check`](Self::check) with options.
-    ///
-    /// # Errors
-    /// The first invalid setting.
-    fn check_with(config: &Self::Config, _options: &Options) -> Result<(), QueueError> {
-        Self::check(config)
-    }
-
-    /// [`choose`](Self::choose) with options.
-    fn choose_with<V: Visit>(config: &Self::Config, _options: &Options, visitor: V) -> V::Output {
-        Self::choose(config, visitor)
     }
 }
 
@@ -131,22 +97,30 @@ pub enum ClientKind {
 }
 
 impl ClientKind {
-    /// Reads the option `client` of a backend whose library comes with the feature `stock-clients`.
+    /// Whether this is the default.
+    pub fn is_tuned(&self) -> bool {
+        *self == Self::Tuned
+    }
+
+    /// Fails if the settings ask for a library that comes with the feature `stock-clients`, and this build lacks it.
     #[allow(dead_code, reason = "a build may have no such backend")]
-    pub(crate) fn of(options: &Options, backend: &'static str) -> Result<Self, QueueError> {
-        let client: Self = options.get(backend, "client")?.unwrap_or_default();
-        if client == Self::Stock && !cfg!(feature = "stock-clients") {
+    pub(crate) fn expect_in_build(self, backend: &'static str) -> Result<(), QueueError> {
+        if self == Self::Stock && !cfg!(feature = "stock-clients") {
             let reason = "`stock` needs a build with the feature `stock-clients`".to_owned();
             return Err(QueueError::Setting { backend, setting: "client", reason });
         }
-        Ok(client)
+        Ok(())
     }
 
     /// Fails if the settings ask for the stock client.
     #[allow(dead_code, reason = "a build may have no backend with a server")]
     pub(crate) fn expect_tuned(self, backend: &'static str) -> Result<(), QueueError> {
-        let reason = "`stock` supports only a subject with a single backend; want `tuned` here".to_owned();
-        (self == Self::Tuned).then_some(()).ok_or(QueueError::Setting { backend, setting: "client", reason })
+        if self == Self::Stock {
+            let reason =
+                "`stock` supports only a subject with a single backend; want `tuned` here".to_owned();
+            return Err(QueueError::Setting { backend, setting: "client", reason });
+        }
+        Ok(())
     }
 }
 
@@ -157,14 +131,6 @@ pub trait Visit {
 
     /// Runs the operation for client `C`.
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output;
-
-    /// The same with the queue's options, which an operation needs if it opens or checks the queue.
-    fn visit_with<C: Client>(self, config: &C::Config, _options: &Options) -> Self::Output
-    where
-        Self: Sized,
-    {
-        self.visit::<C>(config)
-    }
 }
 
 /// Where to create a queue, and what it must provide.

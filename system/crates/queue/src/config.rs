@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::any::{AnyQueue, SingleQueue};
 use super::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use super::composite::{Composite, CompositeConfig};
-use super::{Abilities, Memory, MemoryConfig, Options, QueueError, WithOptions};
+use super::{Abilities, Memory, MemoryConfig, QueueError};
 use crate::message::Message;
 
 macro_rules! configurations {
@@ -14,38 +14,13 @@ macro_rules! configurations {
         /// A backend and its settings. In TOML this is one table named after the backend:
         /// `memory = { capacity = 1000 }`.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[serde(rename_all = "kebab-case", from = "Written")]
+        #[serde(rename_all = "kebab-case")]
         #[expect(missing_docs, reason = "a variant is named after the client whose settings it holds")]
         #[non_exhaustive]
         pub enum QueueConfig {
             Memory(MemoryConfig),
             $($(#[cfg($gate)])? $variant(Box<<$client as Client>::Config>),)+
             Composite(CompositeConfig<QueueConfig>),
-            /// One of the others, with settings that its configuration has no field for.
-            #[serde(untagged)]
-            WithOptions(Box<WithOptions>),
-        }
-
-        /// A [`QueueConfig`] as it is written, with the options among the other settings.
-        #[derive(Deserialize)]
-        #[serde(rename = "QueueConfig", rename_all = "kebab-case")]
-        enum Written {
-            Memory(MemoryConfig),
-            $($(#[cfg($gate)])? $variant(crate::options::Table<$client>),)+
-            Composite(CompositeConfig<QueueConfig>),
-        }
-
-        impl From<Written> for QueueConfig {
-            fn from(written: Written) -> Self {
-                match written {
-                    Written::Memory(config) => Self::Memory(config),
-                    $($(#[cfg($gate)])? Written::$variant(crate::options::Table(config, options)) => {
-                        let plain = Self::$variant(config);
-                        options.into_iter().fold(plain, |queue, (key, value)| queue.with_option(&key, value))
-                    })+
-                    Written::Composite(config) => Self::Composite(config),
-                }
-            }
         }
 
         impl QueueConfig {
@@ -65,7 +40,7 @@ macro_rules! configurations {
                 None
             }
 
-            /// The keys in the settings of a single backend, its options included. Empty for another name.
+            /// The keys in the settings of a single backend. Empty for another name.
             #[doc(hidden)]
             pub fn keys(backend: &str) -> Vec<&'static str> {
                 if backend == <Memory<Message> as Client>::NAME {
@@ -93,9 +68,10 @@ macro_rules! configurations {
                     Self::Memory(config) => Memory::<Message>::among(config, number),
                     $($(#[cfg($gate)])? Self::$variant(config) => <$client>::among(config, number),)+
                     Self::Composite(config) => {
-                        config.children.iter_mut().for_each(|child| child.among(number));
+                        for child in &mut config.children {
+                            child.among(number);
+                        }
                     }
-                    Self::WithOptions(both) => both.queue.among(number),
                 }
             }
 
@@ -106,41 +82,38 @@ macro_rules! configurations {
                     Self::Memory(config) => Memory::<Message>::distinguish(config, client),
                     $($(#[cfg($gate)])? Self::$variant(config) => <$client>::distinguish(config, client),)+
                     Self::Composite(config) => {
-                        config.children.iter_mut().for_each(|child| child.distinguish(client));
+                        for child in &mut config.children {
+                            child.distinguish(client);
+                        }
                     }
-                    Self::WithOptions(both) => both.queue.distinguish(client),
                 }
             }
 
             /// Calls `visitor` with the backend's client and its settings; `None` for a composite.
             pub fn visit<V: Visit>(&self, visitor: V) -> Option<V::Output> {
-                let (queue, options) = self.split();
-                let visitor = PassingOptions(visitor, options);
-                Some(match queue {
-                    Self::Memory(config) => visitor.visit::<Memory<Message>>(config),
-                    $($(#[cfg($gate)])? Self::$variant(config) => <$client>::choose_with(config, options, visitor),)+
-                    Self::Composite(_) | Self::WithOptions(_) => return None,
-                })
+                match self {
+                    Self::Memory(config) => Some(visitor.visit::<Memory<Message>>(config)),
+                    $($(#[cfg($gate)])? Self::$variant(config) => Some(<$client>::choose(config, visitor)),)+
+                    Self::Composite(_) => None,
+                }
             }
 
-            fn check_options(&self) -> Result<(), QueueError> {
-                match self.split() {
-                    $($(#[cfg($gate)])? (Self::$variant(_), options) => options.expect_known::<$client>(),)+
-                    (_, options) if options == Options::NONE => Ok(()),
-                    (queue, _) => {
-                        let reason = "it has none".to_owned();
-                        Err(QueueError::Setting { backend: queue.backend(), setting: "options", reason })
-                    }
+            /// The client of each queue that has a server: one, or that of each child.
+            pub fn client_kinds(&self) -> Vec<ClientKind> {
+                match self {
+                    Self::Memory(_) => Vec::new(),
+                    $($(#[cfg($gate)])? Self::$variant(config) => vec![config.client],)+
+                    Self::Composite(config) => config.children.iter().flat_map(Self::client_kinds).collect(),
                 }
             }
 
             async fn open_single(self) -> Result<SingleQueue, QueueError> {
-                match self.split() {
-                    (Self::Memory(config), _) => Memory::open(config.to_owned()).map(SingleQueue::Memory),
-                    $($(#[cfg($gate)])? (Self::$variant(config), options) => {
-                        <$client>::connect_with((**config).clone(), options.clone()).await.map(SingleQueue::$variant)
+                match self {
+                    Self::Memory(config) => Memory::open(config).map(SingleQueue::Memory),
+                    $($(#[cfg($gate)])? Self::$variant(config) => {
+                        <$client>::connect(*config).await.map(SingleQueue::$variant)
                     })+
-                    _ => unreachable!("validation refuses a composite inside a composite"),
+                    Self::Composite(_) => unreachable!("validation refuses a composite inside a composite"),
                 }
             }
         }
@@ -150,18 +123,7 @@ macro_rules! configurations {
 with_clients!(configurations);
 
 fn keys_of<C: Client>() -> Vec<&'static str> {
-    [crate::fields::of::<C::Config>().unwrap_or_default(), C::OPTIONS].concat()
-}
-
-/// Carries the options past a backend's choice of client.
-struct PassingOptions<'a, V>(V, &'a Options);
-
-impl<V: Visit> Visit for PassingOptions<'_, V> {
-    type Output = V::Output;
-
-    fn visit<C: Client>(self, config: &C::Config) -> V::Output {
-        self.0.visit_with::<C>(config, self.1)
-    }
+    crate::fields::of::<C::Config>().unwrap_or_default().to_vec()
 }
 
 struct Name;
@@ -182,10 +144,6 @@ impl Visit for Check {
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output {
         C::check(config)
     }
-
-    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Self::Output {
-        C::check_with(config, options)
-    }
 }
 
 struct StatedAbilities;
@@ -194,11 +152,7 @@ impl Visit for StatedAbilities {
     type Output = Abilities;
 
     fn visit<C: Client>(self, config: &C::Config) -> Abilities {
-        self.visit_with::<C>(config, Options::NONE)
-    }
-
-    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Abilities {
-        C::abilities(config, options)
+        C::abilities(config)
     }
 }
 
@@ -219,10 +173,6 @@ impl Visit for ChangedDefaults {
 
     fn visit<C: Client>(self, config: &C::Config) -> Vec<String> {
         C::changed_defaults(config)
-    }
-
-    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Vec<String> {
-        C::changed_defaults_with(config, options)
     }
 }
 
@@ -266,18 +216,15 @@ impl QueueConfig {
         }
     }
 
-    /// The client of each queue that has a server: one, or that of each child.
-    #[doc(hidden)]
-    pub fn client_kinds(&self) -> Vec<ClientKind> {
-        match self {
-            Self::Memory(_) => Vec::new(),
-            Self::Composite(config) => config.children.iter().flat_map(Self::client_kinds).collect(),
-            single => {
-                // Some backends have a field for it, and the others an option.
-                let settings = serde_json::to_value(single).unwrap_or_default();
-                vec![ClientKind::deserialize(&settings[single.backend()]["client"]).unwrap_or_default()]
-            }
+    /// These settings with consumers that poll every millisecond; `None` for a backend that cannot poll.
+    pub fn with_fastest_polling(&self) -> Option<Self> {
+        #[cfg(feature = "postgres")]
+        if let Self::Postgres(config) = self {
+            let mut config = config.clone();
+            config.poll_interval_ms = Some(crate::Count::ONE);
+            return Some(Self::Postgres(config));
         }
+        None
     }
 
     /// The longest payload that the settings allow, where that is known without a server.
@@ -293,7 +240,6 @@ impl QueueConfig {
     /// # Errors
     /// The first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        self.check_options()?;
         let Self::Composite(config) = self else { return self.visit(Check).unwrap_or(Ok(())) };
         config.validate()?;
         for child in &config.children {
@@ -325,5 +271,64 @@ impl QueueConfig {
                 single => single.open_single().await.map(AnyQueue::Single),
             }
         })
+    }
+}
+
+/// Why these settings of `backend` cannot be read, or are not valid.
+#[cfg(test)]
+#[allow(dead_code, reason = "a build may have no backend with a server")]
+pub(crate) fn refusal(backend: &str, settings: &Value) -> String {
+    match QueueConfig::deserialize(serde_json::json!({ backend: settings })) {
+        Ok(queue) => queue.validate().expect_err("the settings are wrong").to_string(),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[cfg(all(test, feature = "nats", feature = "kafka", feature = "stock-clients"))]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn written(backend: &str, settings: &Value) -> Value {
+        let queue = QueueConfig::deserialize(json!({ backend: settings })).unwrap();
+        queue.validate().unwrap();
+        json!(queue)[backend].take()
+    }
+
+    /// A baseline is compared by the settings in its record, so a further default would count as a difference.
+    #[test]
+    fn these_settings_are_written_only_where_they_are_set() {
+        let kafka = json!({ "acks": 1, "adaptive_linger": false, "connections": 2, "group_type": "share", "group_settings": {} });
+        let postgres =
+            json!({ "client": "stock", "groups": 2, "kind": "pgmq", "poll_interval_ms": 5, "pool_size": 2 });
+        for (backend, settings) in [
+            ("kafka", kafka),
+            ("nats", json!({ "schedules": true })),
+            ("postgres", postgres),
+            ("rabbitmq", json!({ "client": "stock", "delivery_limit": 5 })),
+            ("rabbitmq", json!({ "delivery_limit": "server" })),
+            ("redis", json!({ "client": "stock" })),
+        ] {
+            let defaults = written(backend, &json!({}));
+            let changed = written(backend, &settings);
+            for (key, value) in settings.as_object().unwrap() {
+                assert_eq!(defaults.get(key), None, "{backend}.{key}");
+                assert_eq!(changed.get(key), Some(value), "{backend}.{key}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_setting_of_nats_is_named() {
+        for (settings, wanted) in [
+            (json!({ "schedule": true }), ", `schedules`"),
+            (json!({ "schedules": 1 }), "expected a boolean"),
+            (json!({ "schedules": true, "max_bytes": 1_000_000 }), "max_bytes"),
+            (json!({ "acks": 1 }), "unknown field `acks`"),
+        ] {
+            let error = refusal("nats", &settings);
+            assert!(error.contains(wanted), "{error}");
+        }
     }
 }

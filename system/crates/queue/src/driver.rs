@@ -35,8 +35,8 @@ use crate::client_errors::ErrorLog;
 use crate::connections::Connections;
 use crate::message::Message;
 use crate::{
-    Abilities, Bound, Completions, Depth, DepthError, Holder, Options, OutboxPublisher, Outcome, Promise,
-    Queue, QueueError, Statistics, SubscribeOptions,
+    Abilities, Bound, Completions, Depth, DepthError, Holder, OutboxPublisher, Outcome, Promise, Queue,
+    QueueError, Statistics, SubscribeOptions,
 };
 
 mod panics;
@@ -64,6 +64,12 @@ pub struct Received<R> {
     /// For [`Driver::ack`].
     pub receipt: R,
 }
+
+/// The second argument of [`Driver::check_with`] and [`Driver::open_with`]. It holds nothing, since every setting is a
+/// field of the driver's [`Config`](Driver::Config).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {}
 
 /// One queue of a system, through that system's client library.
 ///
@@ -127,7 +133,7 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Creates the queue at the server.
     fn open(config: Self::Config) -> impl Future<Output = DriverResult<Self>> + Send;
 
-    /// [`check`](Self::check) with the options of the backend that chose this driver.
+    /// Calls [`check`](Self::check). Implement that one.
     ///
     /// # Errors
     /// The first invalid setting.
@@ -135,7 +141,7 @@ pub trait Driver: Sized + Send + Sync + 'static {
         Self::check(config)
     }
 
-    /// [`open`](Self::open) with those options.
+    /// Calls [`open`](Self::open). Implement that one.
     fn open_with(config: Self::Config, _options: Options) -> impl Future<Output = DriverResult<Self>> + Send {
         Self::open(config)
     }
@@ -270,27 +276,19 @@ impl<D: Driver> Client for Driven<D> {
     type Config = D::Config;
 
     async fn connect(config: D::Config) -> Result<Self, QueueError> {
-        Self::connect_with(config, Options::default()).await
-    }
-
-    async fn connect_with(config: D::Config, options: Options) -> Result<Self, QueueError> {
         let connections = Connections::new(D::NAME);
         let opening = as_error("open", &connections.counters.errors, async {
-            Box::pin(D::open_with(config, options)).await
+            Box::pin(D::open_with(config, Options::default())).await
         });
         let driver = Arc::new(in_time(D::NAME, opening).await?);
         Ok(Self { driver, connections })
     }
 
     fn check(config: &D::Config) -> Result<(), QueueError> {
-        named("check", || D::check(config))
+        named("check", || D::check_with(config, &Options::default()))
     }
 
-    fn check_with(config: &D::Config, options: &Options) -> Result<(), QueueError> {
-        named("check", || D::check_with(config, options))
-    }
-
-    fn abilities(config: &D::Config, _: &Options) -> Abilities {
+    fn abilities(config: &D::Config) -> Abilities {
         named("abilities", || D::abilities(config))
     }
 

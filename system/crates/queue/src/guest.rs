@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::message::Message;
-use crate::{Client, Options, QueueConfig, QueueError};
+use crate::{Client, QueueConfig, QueueError};
 
 mod proof;
 
@@ -155,17 +155,10 @@ pub(crate) trait Guest: Client {
     /// The name of the stream, topic, table or exchange.
     fn queue_name(config: &Self::Config) -> &str;
 
-    fn examine<'a>(
-        config: &'a Self::Config,
-        options: &'a Options,
-    ) -> BoxFuture<'a, Result<Findings, QueueError>>;
+    fn examine<'a>(config: &'a Self::Config) -> BoxFuture<'a, Result<Findings, QueueError>>;
 
     /// Deletes the queue and these groups of it, where they exist.
-    fn discard<'a>(
-        config: &'a Self::Config,
-        options: &'a Options,
-        groups: &'a [String],
-    ) -> BoxFuture<'a, Result<(), QueueError>>;
+    fn discard<'a>(config: &'a Self::Config, groups: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>>;
 
     /// The defaults that depend on the user's choices.
     fn defaults(_settings: &Value, _choices: Choices<'_>) -> Vec<(&'static str, Value)> {
@@ -178,19 +171,21 @@ macro_rules! guests {
         /// Asks the server of each part of a queue what it is and allows. `is_ours` recognises the messages of runs.
         pub async fn examine(queue: &QueueConfig, is_ours: fn(&Message) -> bool) -> Result<Vec<Findings>, QueueError> {
             let mut all: Vec<Findings> = Vec::new();
-            for (part, options) in parts(queue).iter().map(QueueConfig::split) {
+            for part in parts(queue) {
                 match part {
-                    $($(#[cfg($gate)])? QueueConfig::$variant(config) => all.push(<$client>::examine(config, options).await?),)+
+                    $($(#[cfg($gate)])? QueueConfig::$variant(config) => all.push(<$client>::examine(config).await?),)+
                     _ => {}
                 }
             }
-            all.iter_mut().for_each(|findings| findings.judge_existing(is_ours));
+            for findings in &mut all {
+                findings.judge_existing(is_ours);
+            }
             Ok(all)
         }
 
         /// Whether each part of the queue has a name that begins with `trial`, and so is not one that the user chose.
         pub fn is_named_after(queue: &QueueConfig, trial: &str) -> bool {
-            parts(queue).iter().all(|part| match part.split().0 {
+            parts(queue).iter().all(|part| match part {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::queue_name(config).starts_with(trial),)+
                 _ => true,
             })
@@ -199,10 +194,10 @@ macro_rules! guests {
         /// Deletes what a trial could not remove itself. Only a queue whose name begins with `trial` is touched.
         pub async fn discard(queue: &QueueConfig, trial: &str, groups: &[String]) -> Result<(), QueueError> {
             let mut results: Vec<Result<(), QueueError>> = Vec::new();
-            for (part, options) in parts(queue).iter().map(QueueConfig::split) {
+            for part in parts(queue) {
                 match part {
                     $($(#[cfg($gate)])? QueueConfig::$variant(config) if <$client>::queue_name(config).starts_with(trial) => {
-                        results.push(<$client>::discard(config, options, groups).await);
+                        results.push(<$client>::discard(config, groups).await);
                     })+
                     _ => {}
                 }

@@ -12,15 +12,7 @@
 //!   group or nacks after it has acted. Those messages are redelivered, because the consumer's side effects are not
 //!   part of the transaction.
 //!
-//! Its [`Options`]:
-//!
-//! | key | meaning |
-//! |---|---|
-//! | `acks = 1` | The leader acknowledges alone. The producer is not idempotent, so a retry may duplicate or reorder. |
-//! | `adaptive_linger` | A message waits for a batch only while many are in flight. On by default if `linger_ms` is 1. |
-//! | `connections` | The connections of each publisher to a broker. By default one, or one for six partitions if the brokers are 5 ms away. |
-//! | `group_type = "share"` | Share groups, through librdkafka's preview: members share partitions, in no order. |
-//! | `group_settings` | Settings of each share group. Subscribing sets them on the broker, with a start at the oldest message, 10 deliveries and a lock of 30 s. |
+//! [`GroupType::Share`] uses librdkafka's preview of share groups. Subscribing gives the broker their settings.
 //!
 //! A share consumer sends its acceptances with the next fetch, or after `commit_interval_ms`. The broker assigns each
 //! partition to only some members, so a hot key leaves the others idle. It rounds `prefetch` up to whole batches.
@@ -54,7 +46,6 @@ mod membership;
 mod mock;
 #[expect(unsafe_code, reason = "the few librdkafka calls without a safe wrapper; see the module's header")]
 mod native;
-mod options;
 mod poller;
 mod producers;
 mod publisher;
@@ -71,16 +62,16 @@ mod tracker;
 mod transaction;
 
 pub use super::secret::Secret;
-pub use config::{Compression, KafkaConfig, Sasl, SaslMechanism, Tls, Transactions};
+pub use config::{Acks, Compression, GroupType, KafkaConfig, Sasl, SaslMechanism, Tls, Transactions};
 pub use publisher::KafkaPublisher;
 pub use stock::StockKafka;
 pub use subscriber::{KafkaDelivery, KafkaSubscriber};
 
 use self::admin::Admin;
+use self::config::ShareGroups;
 use self::counters::Counters;
 use self::membership::{Membership, Phase};
 use self::native::Change;
-use self::options::ShareGroups;
 use self::producers::Layout;
 use self::publisher::{Core, Registry};
 use self::share::{Accepted, ShareState};
@@ -88,7 +79,7 @@ use self::spread::Spread;
 use self::stats::ClientStatus;
 use crate::error::close_result;
 use crate::{
-    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Options, Promise, Queue, QueueError,
+    Acknowledge, Bound, Completions, Count, DeliveryPromise, Depth, DepthError, Promise, Queue, QueueError,
     Statistics, SubscribeOptions,
 };
 
@@ -126,32 +117,23 @@ impl Kafka {
     /// [`QueueError::Setting`] before connecting, [`QueueError::Unreachable`] with librdkafka's last errors,
     /// [`QueueError::Clash`] naming every setting of an existing topic that differs.
     pub fn open(config: KafkaConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        Self::open_with(config, Options::default())
-    }
-
-    fn open_with(
-        config: KafkaConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        Self::open_by(config, options, Admin::open)
+        Self::open_by(config, Admin::open)
     }
 
     /// `find` connects, and makes sure of the topic.
     fn open_by(
         config: KafkaConfig,
-        options: Options,
         find: fn(KafkaConfig, Arc<ClientStatus>) -> Result<Admin, QueueError>,
     ) -> impl Future<Output = Result<Self, QueueError>> + Send {
         crate::compiled_here(async move {
-            let config = options::with_properties(&config, &options)?;
             config.validate()?;
-            let share = ShareGroups::of(&config, &options)?;
+            let share = ShareGroups::from_config(&config)?;
             config.client.expect_tuned(BACKEND)?;
             let counters = Arc::new(Counters::default());
             let status = Arc::new(ClientStatus::new(Arc::clone(&counters)));
             let settings = config.clone();
-            let connections = options::connections(&config, &options)?;
-            let adapts_linger = options::adapts_linger(&config, &options)?;
+            let connections = config.connections.map(Count::get);
+            let adapts_linger = config.adapts_linger();
             let open = move || {
                 let admin = find(settings, status)?;
                 let spread = Spread::choose(admin.config(), connections, admin.is_further_than(spread::FAR));

@@ -72,6 +72,7 @@ mod config;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod connections;
+mod count;
 mod counters;
 #[cfg(feature = "wire")]
 #[allow(dead_code, reason = "each backend uses its part")]
@@ -96,7 +97,6 @@ pub mod message;
 pub mod names;
 #[cfg(feature = "nats")]
 pub mod nats;
-mod options;
 mod outbox;
 mod outcome;
 #[cfg(feature = "postgres")]
@@ -126,11 +126,12 @@ pub use client::{Client, ClientKind, Credentials};
 pub use client_errors::ClientErrors;
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
+pub use count::Count;
+pub use driver::Options;
 #[doc(hidden)]
 pub use error::Oversize;
 pub use error::{AckError, DepthError, PublishError, QueueError, SubscribeError, with_causes};
 pub use memory::{Memory, MemoryConfig};
-pub use options::{Options, WithOptions};
 pub use outbox::OutboxPublisher;
 pub use outcome::{Outcome, RejectReason, Submitted, Token, UnknownReason};
 pub use producer::{Acknowledgement, Producer};

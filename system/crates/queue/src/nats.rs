@@ -64,8 +64,8 @@ pub use stock::StockNats;
 pub use subscriber::NatsSubscriber;
 
 use super::{
-    Acknowledge, ClientKind, Completions, DeliveryPromise, Depth, DepthError, Options, Promise, Queue,
-    QueueError, Statistics, SubscribeOptions, compiled_here,
+    Acknowledge, ClientKind, Completions, DeliveryPromise, Depth, DepthError, Promise, Queue, QueueError,
+    Statistics, SubscribeOptions, compiled_here,
 };
 use crate::connections::{Connections, boxed_task, every};
 use crate::error::{close_result, with_causes};
@@ -99,7 +99,6 @@ pub(crate) struct Inner {
     identity: Mutex<Option<identity::Identity>>,
     /// The stream's own limit in bytes, as of the last check of its identity. Only an operator sets one.
     max_message_size: AtomicUsize,
-    has_schedules: bool,
     delay: Mutex<Option<Duration>>,
     publishing: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
     next_connection: AtomicUsize,
@@ -133,17 +132,9 @@ impl Nats {
     /// # Errors
     /// [`QueueError::Setting`] for an invalid setting, [`QueueError::Unreachable`] when no server answers in time,
     /// [`QueueError::Clash`] when the stream exists with other settings, else [`QueueError::Failed`].
-    pub fn open(config: NatsConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        Self::open_with(config, Options::default())
-    }
-
-    fn open_with(
-        mut config: NatsConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
+    pub fn open(mut config: NatsConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {
         compiled_here(async move {
             config.validate()?;
-            let has_schedules = schedule::is_wanted(&config, &options)?;
             config.client.expect_tuned(BACKEND)?;
             let client = connect::connect(
                 &config,
@@ -155,16 +146,11 @@ impl Nats {
             .await?;
             config.durability = settings::durability(&config, &mut crate::guest::Findings::default()).await?;
             let js = jetstream::new(client);
-            let stream_created = stream::ensure_stream(&js, &mut config, has_schedules).await?;
+            let stream_created = stream::ensure_stream(&js, &mut config).await?;
             let last_old_sequence =
                 if stream_created { 0 } else { stream::last_sequence(&js, &config.stream).await? };
             Ok(Self {
-                inner: Arc::new(Inner {
-                    stream_created,
-                    last_old_sequence,
-                    has_schedules,
-                    ..Inner::new(config, js)
-                }),
+                inner: Arc::new(Inner { stream_created, last_old_sequence, ..Inner::new(config, js) }),
             })
         })
     }
@@ -180,7 +166,6 @@ impl Inner {
             last_old_sequence: 0,
             identity: Mutex::default(),
             max_message_size: AtomicUsize::new(usize::MAX),
-            has_schedules: false,
             delay: Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
             next_connection: AtomicUsize::new(0),
@@ -410,7 +395,7 @@ impl Queue for Nats {
             let groups: Vec<String> = inner.groups.lock().keys().cloned().collect();
             // First, so that a message that falls due meanwhile is counted twice rather than never.
             let delayed =
-                if inner.has_schedules { schedule::waiting(&inner.js, &inner.config).await? } else { 0 };
+                if inner.config.schedules { schedule::waiting(&inner.js, &inner.config).await? } else { 0 };
             let mut deepest: Option<Depth> = None;
             for group in groups {
                 let info = admin::consumer::info(&inner.js, &inner.config.stream, &group).await;
@@ -451,8 +436,8 @@ impl Queue for Nats {
     }
 
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
-        if !self.inner.has_schedules {
-            return Err(config::setting(schedule::OPTION, "must be true for delayed messages"));
+        if !self.inner.config.schedules {
+            return Err(config::setting("schedules", "must be true for delayed messages"));
         }
         *self.inner.delay.lock() = Some(delay);
         Ok(())

@@ -27,14 +27,6 @@
 //! With pgmq the client calls `send_batch` (the stock one `send`), `read`, `set_vt`, and `delete` or `archive`. It rounds
 //! `ack_wait_ms` up to seconds, and does not use pgmq's optional notifications.
 //!
-//! | [option](crate::Options) | default | |
-//! |---|---|---|
-//! | `groups` | 1 | each group has a table, `TABLE_g0` and so on, and one statement fills all of them |
-//! | `poll_interval_ms` | none; 100 for pgmq | idle consumers poll, and publishers send no `NOTIFY` |
-//! | `kind` | `table` | `pgmq` calls the functions of pgmq, which the database must have |
-//! | `client` | `tuned` | `stock` is tokio-postgres with a row for each statement |
-//! | `pool_size` | 4 | the stock client's connections for each publisher and subscriber; only 1 keeps the order |
-//!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, `batch_messages` for each statement, a
 //! timeout for every response.
 
@@ -81,15 +73,16 @@ use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
 use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
-    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Options, Promise, Queue,
-    QueueError, Statistics, Storage, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Promise, Queue, QueueError,
+    Statistics, Storage, SubscribeOptions, compiled_here,
 };
 use consumer::Consumer;
 use control::Control;
 use dispatch::Dispatcher;
 use groups::Groups;
 use publisher::Sender;
-use variant::{Kind, Variant};
+pub use variant::Kind;
+use variant::Variant;
 
 const BACKEND: &str = "postgres";
 const DUPLICATE_TABLE: &str = "42P07";
@@ -164,12 +157,8 @@ impl Postgres {
     /// # Errors
     /// [`QueueError::Setting`] for an invalid setting or a durability that the server does not provide,
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
-    pub async fn open(config: PostgresConfig) -> Result<Self, QueueError> {
-        Self::open_with(config, Options::default()).await
-    }
-
-    async fn open_with(mut config: PostgresConfig, options: Options) -> Result<Self, QueueError> {
-        let variant = Arc::new(Variant::read(&config, &options)?);
+    pub async fn open(mut config: PostgresConfig) -> Result<Self, QueueError> {
+        let variant = Arc::new(Variant::read(&config)?);
         let control = Box::<Control>::default();
         if variant.kind == Kind::Pgmq && pgmq::version(&control, &config).await?.is_none() {
             return Err(config::setting("kind", pgmq::MISSING));

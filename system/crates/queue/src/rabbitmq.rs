@@ -16,11 +16,7 @@
 //! A quorum queue moves dead letters through a dead-letter exchange, at least once. That needs RabbitMQ 3.10 and an
 //! exchange that this client created. A classic queue's exchange may drop messages, so its consumer publishes them.
 //!
-//! | [option](crate::Options) | default | |
-//! |---|---|---|
-//! | `client` | `tuned` | `stock` is lapin. It confirms without waiting, and acknowledges all that is done in order at once |
-//! | `delivery_limit` | `unlimited` | the redeliveries of a quorum queue; `server` leaves them to the server or its policy |
-//! | `kind` | | `classic`, for which [`RabbitmqKind`] has no variant |
+//! The stock client is lapin. It confirms without waiting, and acknowledges all that is done in order at once.
 //!
 //! Bounds: `max_in_flight` for each publisher, `prefetch` for each subscriber, a timeout for every response.
 
@@ -43,28 +39,28 @@ mod frame;
 mod management;
 mod properties;
 mod publisher;
+mod queue_kind;
 mod service;
 #[cfg(feature = "stock-clients")]
 mod stock;
-mod variant;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
 #[doc(hidden)]
 pub use address::read_address;
 pub use config::{RabbitmqConfig, RabbitmqKind};
+pub use queue_kind::DeliveryLimit;
 
 use crate::connections::Connections;
 use crate::delivery::{DeliveryContext, PrefetchSubscriber};
 use crate::guest::Findings;
 use crate::{
-    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Options, OutboxPublisher,
-    Promise, Queue, QueueError, Statistics, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, OutboxPublisher, Promise,
+    Queue, QueueError, Statistics, SubscribeOptions, compiled_here,
 };
 use connection::{Connection, ConnectionError};
 use consumer::Consumer;
 use publisher::Target;
-use variant::{Kind, Variant};
 
 const BACKEND: &str = "rabbitmq";
 
@@ -106,7 +102,6 @@ pub type RabbitmqSubscriber = PrefetchSubscriber<u64>;
 #[derive(Debug)]
 pub struct Rabbitmq {
     config: Arc<RabbitmqConfig>,
-    variant: Variant,
     target: Target,
     /// Whether we created the exchange.
     created: bool,
@@ -129,11 +124,7 @@ impl Rabbitmq {
     /// [`QueueError::Setting`] for an invalid setting, [`QueueError::Unreachable`] when no server answers in time, else
     /// [`QueueError::Failed`] with the server's error message.
     pub async fn open(config: RabbitmqConfig) -> Result<Self, QueueError> {
-        Self::open_with(config, Options::NONE).await
-    }
-
-    async fn open_with(config: RabbitmqConfig, options: &Options) -> Result<Self, QueueError> {
-        let variant = Variant::read(&config, options)?;
+        config.validate()?;
         let mut connection = Connection::open(&config).await?;
         let created = connection.ensure_exchange(&config.exchange).await?;
         let version = connection.properties.get("version").map(String::as_str);
@@ -141,11 +132,10 @@ impl Rabbitmq {
         let is_rabbitmq = other_product(&connection.properties).is_none();
         let keeps_dead_letters = created
             && is_rabbitmq
-            && variant.kind == Kind::Quorum
+            && config.kind == RabbitmqKind::Quorum
             && Findings::default().version(version, (3, 10));
         connection.close().await;
-        let this =
-            Self { created, keeps_dead_letters, is_rabbitmq, ..Self::new(config, variant, Target::Ours) };
+        let this = Self { created, keeps_dead_letters, is_rabbitmq, ..Self::new(config, Target::Ours) };
         if this.config.kind == RabbitmqKind::Stream
             && let Err(refusal) = this.declare_group("").await
         {
@@ -156,10 +146,9 @@ impl Rabbitmq {
         Ok(this)
     }
 
-    fn new(config: RabbitmqConfig, variant: Variant, target: Target) -> Self {
+    fn new(config: RabbitmqConfig, target: Target) -> Self {
         Self {
             config: Arc::new(config),
-            variant,
             target,
             created: false,
             keeps_dead_letters: false,
@@ -173,7 +162,7 @@ impl Rabbitmq {
 
     async fn declare_queue(&self, connection: &mut Connection, queue: &str) -> Result<(), ConnectionError> {
         let dead_letters = self.queues.lock().dead_letter_exchange.clone();
-        connection.declare_queue(queue, self.variant, self.config.replicas, dead_letters.as_deref()).await
+        connection.declare_queue(queue, &self.config, dead_letters.as_deref()).await
     }
 
     /// Creates and binds the queue that `group` reads; returns its name.
@@ -210,7 +199,7 @@ impl Rabbitmq {
             next_offset: 0,
         };
         #[cfg(feature = "stock-clients")]
-        if self.variant.client == crate::ClientKind::Stock {
+        if self.config.client == crate::ClientKind::Stock {
             connection.close().await;
             let subscription = stock::Subscription::open(&consumer).await.map_err(ConnectionError::from)?;
             self.connections.spawn(subscription.run(consumer));
@@ -239,7 +228,7 @@ impl Queue for Rabbitmq {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: true,
             ordered_among_consumers: true,
-            durability: Some(self.variant.kind.proof(&self.config, None))
+            durability: Some(self.config.kind.proof(&self.config, None))
                 .filter(|_| self.is_rabbitmq)
                 .and_then(|proof| proof.class())
                 .unwrap_or(self.config.durability),
@@ -260,7 +249,7 @@ impl Queue for Rabbitmq {
             let config = Arc::clone(&self.config);
             let (most, longest) = (config.max_in_flight, config.max_payload_bytes);
             #[cfg(feature = "stock-clients")]
-            if self.variant.client == crate::ClientKind::Stock {
+            if self.config.client == crate::ClientKind::Stock {
                 // Our connection has waited for the server, and would have named a refusal.
                 connection.close().await;
                 let channel = stock::Confirming::open(&config).await.map_err(ConnectionError::from)?;
@@ -362,7 +351,7 @@ impl Queue for Rabbitmq {
                     if reason.contains("x-overflow") => {}
                 declared => declared?,
             }
-            settings.insert("x-queue-type".to_owned(), self.variant.kind.name().to_owned());
+            settings.insert("x-queue-type".to_owned(), self.config.kind.name().to_owned());
         }
         connection.close().await;
         Ok(settings)

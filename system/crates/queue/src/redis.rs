@@ -64,8 +64,8 @@ use crate::delivery::{DeliveryContext, TrackedDelivery};
 use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
-    Acknowledge, Bound, ClientKind, Completions, DeliveryPromise, Depth, DepthError, Holder, Promise, Queue,
-    QueueError, Statistics, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Promise, Queue, QueueError,
+    Statistics, SubscribeOptions, compiled_here,
 };
 use acknowledger::Acknowledger;
 use connection::Connection;
@@ -95,8 +95,6 @@ pub type RedisDelivery = TrackedDelivery<entry::EntryId>;
 #[derive(Debug)]
 pub struct Redis {
     config: Arc<RedisConfig>,
-    #[cfg_attr(not(feature = "stock-clients"), expect(dead_code, reason = "it is always the tuned one"))]
-    client: ClientKind,
     control: Arc<Control>,
     layout: Arc<Layout>,
     /// Whether this queue created the stream.
@@ -116,16 +114,12 @@ impl Redis {
     /// [`QueueError::Setting`] for an invalid setting or a durability that the server does not provide,
     /// [`QueueError::Unreachable`] when it does not answer in time, else [`QueueError::Failed`].
     pub async fn open(config: RedisConfig) -> Result<Self, QueueError> {
-        Self::open_with(config, ClientKind::Tuned).await
-    }
-
-    async fn open_with(config: RedisConfig, client: ClientKind) -> Result<Self, QueueError> {
         config.validate()?;
         let control = Arc::new(Control::open(Arc::new(config.clone())).await?);
         let durability = examine::durability(&control, &config, &mut Findings::default()).await?;
         let config = Arc::new(RedisConfig { durability, ..config });
         let created = control.ensure_stream().await?;
-        let this = Self { client, created, ..Self::new(config, control) };
+        let this = Self { created, ..Self::new(config, control) };
         if this.config.trim {
             let Connections { counters, stop, .. } = &this.connections;
             this.connections.spawn(trim(Arc::clone(&this.control), Arc::clone(counters), stop.clone()));
@@ -136,7 +130,6 @@ impl Redis {
     fn new(config: Arc<RedisConfig>, control: Arc<Control>) -> Self {
         Self {
             config,
-            client: ClientKind::Tuned,
             control,
             layout: Arc::new(Layout::OURS),
             created: false,
@@ -199,7 +192,7 @@ impl Queue for Redis {
             let config = Arc::clone(&self.config);
             let (most, longest) = (config.max_in_flight, config::LONGEST_PAYLOAD);
             #[cfg(feature = "stock-clients")]
-            if self.client == ClientKind::Stock {
+            if self.config.client == crate::ClientKind::Stock {
                 let library = self.library(connection).await?;
                 let send = |outbox, stop| library.publish(config, outbox, stop);
                 return self.connections.publisher(most, longest, completions, send);
@@ -260,7 +253,7 @@ impl Queue for Redis {
                 closed: self.connections.closed.clone(),
             };
             #[cfg(feature = "stock-clients")]
-            if self.client == ClientKind::Stock {
+            if self.config.client == crate::ClientKind::Stock {
                 subscriber.stock = Some(stock::Reader::Idle(Some(self.library(connection).await?)));
                 self.connections.spawn(acknowledger.run(self.library(ack_connection).await?));
                 return Ok(subscriber);

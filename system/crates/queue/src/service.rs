@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 
 use crate::guest::Findings;
 use crate::message::Message;
-use crate::{Client, Options, QueueConfig, QueueError, SingleQueue};
+use crate::{Client, QueueConfig, QueueError, SingleQueue};
 
 mod names;
 mod published;
@@ -321,7 +321,7 @@ pub(crate) trait Broker: Client {
     }
 
     /// A queue that only publishes.
-    fn attach<'a>(_: &'a Self::Config, _: &'a Options, _to: &'a Destination) -> Opening<'a, Self> {
+    fn attach<'a>(_: &'a Self::Config, _to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async { Err(unsupported(Self::NAME)) })
     }
 
@@ -351,7 +351,7 @@ macro_rules! brokers {
 
         /// Asks the broker before a run. It leaves nothing behind.
         pub fn examine<'a>(queue: &'a QueueConfig, observed: Observed<'a>) -> BoxFuture<'a, Result<Findings, QueueError>> {
-            match queue.split().0 {
+            match queue {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::examine_service(config, observed),)+
                 _ => Box::pin(async { Err(unsupported(queue.backend())) }),
             }
@@ -360,9 +360,8 @@ macro_rules! brokers {
         /// Opens a destination that exists, for publishing only. `queue` gives the server and the client's settings.
         pub fn attach<'a>(queue: &'a QueueConfig, to: &'a Destination) -> BoxFuture<'a, Result<SingleQueue, QueueError>> {
             Box::pin(async move {
-                let (part, options) = queue.split();
-                match part {
-                    $($(#[cfg($gate)])? QueueConfig::$variant(config) => Ok(<$client>::attach(config, options, to).await?.into()),)+
+                match queue {
+                    $($(#[cfg($gate)])? QueueConfig::$variant(config) => Ok(<$client>::attach(config, to).await?.into()),)+
                     _ => Err(unsupported(queue.backend())),
                 }
             })
@@ -370,7 +369,7 @@ macro_rules! brokers {
 
         /// Finds the group that reads `to`.
         pub fn watch<'a>(queue: &'a QueueConfig, to: &'a Destination, group: &'a str) -> BoxFuture<'a, Result<Box<dyn Group>, QueueError>> {
-            match queue.split().0 {
+            match queue {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::watch(config, to, group),)+
                 _ => Box::pin(async { Err(unsupported(queue.backend())) }),
             }
@@ -378,7 +377,7 @@ macro_rules! brokers {
 
         /// Begins to read a destination at its end.
         pub fn read<'a>(queue: &'a QueueConfig, from: &'a Destination) -> BoxFuture<'a, Result<Box<dyn Results>, QueueError>> {
-            match queue.split().0 {
+            match queue {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::read(config, from),)+
                 _ => Box::pin(async { Err(unsupported(queue.backend())) }),
             }

@@ -54,7 +54,8 @@ impl Factory for Variant<'_> {
         let mut settings = self.1.clone();
         settings["table"] = wanted.case.into();
         settings["ack_wait_ms"] = 4_000.into();
-        config(self.0, settings).with_option("groups", 2).open().await
+        settings["groups"] = 2.into();
+        config(self.0, settings).open().await
     }
 }
 
@@ -143,9 +144,11 @@ async fn publishers_notify_unless_consumers_poll() {
         let (listener, mut connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
         let first = tokio::spawn(std::future::poll_fn(move |context| connection.poll_message(context)));
         listener.batch_execute("LISTEN polled; LISTEN notified").await.unwrap();
-        for settings in [json!({ "table": "polled", "poll_interval_ms": 50 }), json!({ "table": "notified" })]
+        for mut settings in
+            [json!({ "table": "polled", "poll_interval_ms": 50 }), json!({ "table": "notified" })]
         {
-            publish(&config(&server, settings).with_option("client", client).open().await.unwrap(), 1).await;
+            settings["client"] = client.into();
+            publish(&config(&server, settings).open().await.unwrap(), 1).await;
         }
         let first = timeout(PATIENCE, first).await.unwrap().unwrap().unwrap().unwrap();
         assert!(

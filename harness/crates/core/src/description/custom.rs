@@ -3,7 +3,7 @@
 use std::any::TypeId;
 
 use queuebench_queue::client::{Client, QueueSpec};
-use queuebench_queue::{Abilities, Options, fields};
+use queuebench_queue::{Abilities, fields};
 use queuebench_testcontainers::Server;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -40,7 +40,7 @@ impl Custom {
                 C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
             },
             keys: fields::of::<C::Config>,
-            abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?, Options::NONE)),
+            abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?)),
         }
     }
 

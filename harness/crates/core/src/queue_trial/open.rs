@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future, stream};
 use queuebench_queue::client::{Client, Visit};
-use queuebench_queue::{Abilities, Options, Queue, QueueConfig, QueueError};
+use queuebench_queue::{Abilities, Queue, QueueConfig, QueueError};
 
 use crate::client::null::Null;
 use crate::client::pipeline::Pipeline;
@@ -117,14 +117,10 @@ impl<T: Task> Visit for Opening<'_, T> {
     type Output = Result<T::Output, QueueError>;
 
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output {
-        self.visit_with::<C>(config, Options::NONE)
-    }
-
-    fn visit_with<C: Client>(self, config: &C::Config, options: &Options) -> Self::Output {
-        self.with(C::abilities(config, options), |topic| {
+        self.with(C::abilities(config), |topic| {
             let mut config = config.clone();
             C::among(&mut config, topic);
-            C::connect_with(config, options.clone())
+            C::connect(config)
         })
     }
 }

@@ -1,14 +1,13 @@
 //! The Kafka `Client` implementation: default settings of a temporary topic, and credentials.
 
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::options::{self, ShareGroups, with_properties};
-use super::{BACKEND, Compression, Kafka, KafkaConfig, token};
+use super::config::ShareGroups;
+use super::{BACKEND, Kafka, KafkaConfig, token};
 use crate::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use crate::driver::Driven;
 use crate::names::Meaning;
-use crate::{Abilities, Durability, Options, QueueError};
+use crate::{Abilities, Durability, QueueError};
 
 pub(super) const RETRY_BY_RELEASE: &str = "a release after the backoff, while its consumer fetches nothing";
 const RETRY_IN_CONSUMER: &str =
@@ -16,15 +15,6 @@ const RETRY_IN_CONSUMER: &str =
 
 impl Client for Kafka {
     const NAME: &'static str = BACKEND;
-    /// - `acks`: With `1`, the leader acknowledges alone. A retry may then duplicate or reorder, and a failover may lose
-    ///   messages. Default `all`.
-    /// - `adaptive_linger`: A message waits for a batch only while 8 or more are in flight, and otherwise goes at once. Default on,
-    ///   unless you set `linger_ms`.
-    /// - `compression`: The compression of batches: `none` (the default), `gzip`, `snappy`, `lz4` or `zstd`.
-    /// - `connections`: The connections of each publisher, 1 to 64. By default they follow the distance to the brokers.
-    /// - `group_settings`: The broker's settings for each share group, like `share.delivery.count.limit`.
-    /// - `group_type`: With `share`, several consumers can read one partition, in no order. Default `consumer`.
-    const OPTIONS: &'static [&'static str] = options::KEYS;
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("redpanda", Meaning::Compatible)];
     type Config = KafkaConfig;
 
@@ -36,25 +26,9 @@ impl Client for Kafka {
         config.validate()
     }
 
-    fn is_option(key: &str, value: &Value) -> bool {
-        Self::OPTIONS.contains(&key) && (key != "compression" || Compression::deserialize(value).is_err())
-    }
-
-    async fn connect_with(config: KafkaConfig, options: Options) -> Result<Self, QueueError> {
-        Self::open_with(config, options).await
-    }
-
-    fn check_with(config: &KafkaConfig, options: &Options) -> Result<(), QueueError> {
-        with_properties(config, options)?.validate()?;
-        options::connections(config, options)?;
-        options::adapts_linger(config, options)?;
-        ShareGroups::of(config, options).map(drop)
-    }
-
-    fn abilities(config: &KafkaConfig, options: &Options) -> Abilities {
-        // `check_with` reports wrong options.
-        let share = ShareGroups::of(config, options).ok().flatten();
-        let is_leader_only = with_properties(config, options).is_ok_and(|config| config.is_leader_only());
+    fn abilities(config: &KafkaConfig) -> Abilities {
+        // `check` reports wrong settings.
+        let share = ShareGroups::from_config(config).ok().flatten();
         let is_tuned = config.client == ClientKind::Tuned;
         let property =
             ["linger.ms", "queue.buffering.max.ms"].into_iter().find_map(|it| config.properties.get(it));
@@ -79,12 +53,13 @@ impl Client for Kafka {
             delivery_limit: share.map(|share| share.deliveries),
             rebalances: true,
             linger: std::time::Duration::try_from_secs_f64(linger_ms / 1e3).unwrap_or_default(),
-            lingers_from_in_flight: match options::adapts_linger(config, options) {
-                Ok(true) => super::flusher::BATCHES_FROM_IN_FLIGHT,
-                _ => 0,
+            lingers_from_in_flight: if config.adapts_linger() {
+                super::flusher::BATCHES_FROM_IN_FLIGHT
+            } else {
+                0
             },
             keeps_processed: !config.topic_settings.keys().any(|key| key.starts_with("retention.")),
-            may_lose_in_failover: is_leader_only && config.replication != 1,
+            may_lose_in_failover: config.is_leader_only() && config.replication != 1,
             footprint: crate::Footprint {
                 files: [6, 5, 8],
                 time_for_topic: std::time::Duration::from_millis(50),
@@ -112,14 +87,9 @@ impl Client for Kafka {
     }
 
     fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
-        Self::changed_defaults_with(config, Options::NONE)
-    }
-
-    fn changed_defaults_with(config: &KafkaConfig, options: &Options) -> Vec<String> {
-        // `check_with` reports wrong options.
-        let config = with_properties(config, options).unwrap_or_else(|_| config.clone());
-        let share = ShareGroups::of(&config, options).ok().flatten();
-        super::defaults::changed(&config, share.as_ref())
+        // `check` reports wrong settings.
+        let share = ShareGroups::from_config(config).ok().flatten();
+        super::defaults::changed(config, share.as_ref())
     }
 
     fn among(config: &mut KafkaConfig, number: u16) {
@@ -147,15 +117,10 @@ impl Client for Kafka {
         }
     }
 
-    fn choose_with<V: Visit>(config: &KafkaConfig, options: &Options, visitor: V) -> V::Output {
-        // `check_with` reports a wrong value.
-        Self::choose(with_properties(config, options).as_ref().unwrap_or(config), visitor)
-    }
-
     fn admit(settings: &mut Value, credentials: &Credentials) {
         let mut protocol = credentials.security_protocol.as_deref();
         if credentials.sasl_mechanism.as_deref().is_some_and(token::is_mechanism) {
-            // The released `Sasl` has no room for a mechanism without a password.
+            // `Sasl` describes only the mechanisms that have a password.
             protocol = Some(token::protocol(protocol));
             settings["properties"]["sasl.mechanism"] = json!(token::MECHANISM);
             settings["properties"]["security.protocol"] = json!(protocol);
@@ -216,8 +181,7 @@ mod tests {
             (json!({ "connections": 2, "client": "stock" }), "tuned"),
             (json!({ "connections": 2, "transactions": { "transactional_id": "t" } }), "`transactions`"),
         ] {
-            let config: crate::QueueConfig = serde_json::from_value(json!({ "kafka": settings })).unwrap();
-            let refusal = config.validate().unwrap_err().to_string();
+            let refusal = crate::config::refusal(BACKEND, &settings);
             assert!(refusal.contains(wanted), "{settings}: {refusal}");
         }
     }

@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Durability;
 use crate::secret::Secret;
+use crate::{ClientKind, Count, Durability};
 
+mod acks;
 mod native;
+mod share_groups;
 mod tuning;
 mod validate;
 
+pub use acks::Acks;
 pub(super) use native::{Assignors, builtin_features};
+pub(super) use share_groups::ShareGroups;
 
 /// Room for the batch header, keys and headers beside the largest payload.
 pub(super) const ENVELOPE_BYTES: usize = 64 * 1024;
@@ -42,7 +46,7 @@ pub struct KafkaConfig {
     /// sets the topic's `flush.messages=1`: the log is flushed before each batch is acknowledged.
     pub durability: Durability,
     /// Which client carries the messages: `tuned` or `stock`.
-    pub client: crate::ClientKind,
+    pub client: ClientKind,
     /// Further topic settings (`retention.ms`, `min.insync.replicas`, …), applied to a new topic and compared on an
     /// existing one. If `max.message.bytes` is set, batches stay below it. Default none.
     pub topic_settings: BTreeMap<String, String>,
@@ -95,6 +99,27 @@ pub struct KafkaConfig {
     /// own choices. Properties that its guarantees depend on are refused, such as `retries`, `enable.idempotence` and
     /// `partition.assignment.strategy`. `acks` may be `1`. Default none.
     pub properties: BTreeMap<String, String>,
+
+    // The record of a run shows the following settings only where they are set.
+    /// With `1`, the leader acknowledges alone. A retry may then duplicate or reorder, and a failover may lose
+    /// messages. Default `all`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acks: Option<Acks>,
+    /// A message waits for a batch only while 8 or more are in flight, and otherwise goes at once. Default on, unless
+    /// you set `linger_ms`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adaptive_linger: Option<bool>,
+    /// The connections of each publisher to a broker, 1 to 64. By default one, or one for six partitions if the brokers
+    /// are 5 ms away.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<Count<64>>,
+    /// The broker's settings for each share group, like `share.delivery.count.limit`. By default a group starts at the
+    /// oldest message, with 10 deliveries and a lock of 30 s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group_settings: Option<BTreeMap<String, String>>,
+    /// The type of the groups. Default `consumer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group_type: Option<GroupType>,
 }
 
 /// Shows only the names of `properties`, which may hold passwords and keys.
@@ -126,6 +151,11 @@ impl std::fmt::Debug for KafkaConfig {
             .field("tls", &self.tls)
             .field("sasl", &self.sasl)
             .field("properties", &self.properties.keys())
+            .field("acks", &self.acks)
+            .field("adaptive_linger", &self.adaptive_linger)
+            .field("connections", &self.connections)
+            .field("group_settings", &self.group_settings)
+            .field("group_type", &self.group_type)
             .finish()
     }
 }
@@ -143,6 +173,18 @@ pub enum Compression {
     Snappy,
     /// LZ4: the cheapest.
     Lz4,
+    /// Zstandard.
+    Zstd,
+}
+
+/// How the members of a group divide the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupType {
+    /// Each partition has one consumer.
+    Consumer,
+    /// Several consumers can read one partition, in no order.
+    Share,
 }
 
 /// The exactly-once mode: the messages of a transaction become visible together or not at all.
@@ -246,7 +288,7 @@ impl KafkaConfig {
             any_partitions: false,
             replication: 1,
             durability: Durability::ProcessCrash,
-            client: crate::ClientKind::Tuned,
+            client: ClientKind::Tuned,
             topic_settings: BTreeMap::new(),
             max_payload_bytes: 1024 * 1024,
             max_in_flight: 10_000,
@@ -265,12 +307,29 @@ impl KafkaConfig {
             tls: None,
             sasl: None,
             properties: BTreeMap::new(),
+            acks: None,
+            adaptive_linger: None,
+            connections: None,
+            group_settings: None,
+            group_type: None,
         }
     }
 
     /// Whether `acks = 1`: the leader acknowledges alone, and the producer cannot be idempotent.
     pub(super) fn is_leader_only(&self) -> bool {
-        self.properties.get("acks").is_some_and(|acks| acks == "1")
+        self.acks == Some(Acks::Leader) || self.properties.get("acks").is_some_and(|acks| acks == "1")
+    }
+
+    /// Whether a message waits for a batch only while many are in flight. A linger that the user chose holds for all
+    /// messages.
+    pub(super) fn adapts_linger(&self) -> bool {
+        let is_chosen =
+            self.linger_ms != Self::default().linger_ms || self.overridden().contains(&"linger_ms");
+        self.can_adapt_linger() && self.adaptive_linger.unwrap_or(!is_chosen)
+    }
+
+    fn can_adapt_linger(&self) -> bool {
+        self.client == ClientKind::Tuned && self.transactions.is_none()
     }
 
     /// The timeout for connecting and for administrative requests.

@@ -3,8 +3,7 @@
 use rdkafka::ClientConfig;
 
 use super::KafkaConfig;
-use super::config::Assignors;
-use super::options::ShareGroups;
+use super::config::{Assignors, ShareGroups};
 use crate::ClientKind;
 
 /// The producer's properties that decide a figure or the length of an outage, with librdkafka's defaults.
@@ -77,6 +76,7 @@ fn differing<'a>(defaults: &[(&str, &str)], value_of: impl Fn(&str) -> Option<&'
 mod tests {
     use super::*;
     use crate::QueueConfig;
+    use crate::kafka::GroupType;
 
     #[test]
     fn the_defaults_are_those_of_librdkafka() {
@@ -112,7 +112,8 @@ mod tests {
                         auto.offset.reset=earliest enable.auto.offset.store=false";
         assert_eq!(stock.changed_defaults().join(" "), of_stock);
 
-        let share = QueueConfig::Kafka(Box::default()).with_option("group_type", "share");
+        let share = KafkaConfig { group_type: Some(GroupType::Share), ..KafkaConfig::default() };
+        let share = QueueConfig::Kafka(Box::new(share));
         assert!(share.changed_defaults().contains(&"share.delivery.count.limit=10".to_owned()));
     }
 }

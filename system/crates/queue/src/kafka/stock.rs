@@ -20,8 +20,8 @@ use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::{Message, MessageId};
 use crate::{
-    Abilities, Bound, Depth, DepthError, Holder, Options, Outcome, Promise, Queue as _, QueueError,
-    RejectReason, SubscribeOptions, UnknownReason,
+    Abilities, Bound, Depth, DepthError, Holder, Outcome, Promise, Queue as _, QueueError, RejectReason,
+    SubscribeOptions, UnknownReason,
 };
 
 const ID_HEADER: &str = "message_id";
@@ -52,7 +52,7 @@ impl Driver for StockKafka {
     }
 
     fn abilities(config: &KafkaConfig) -> Abilities {
-        Kafka::abilities(config, Options::NONE)
+        Kafka::abilities(config)
     }
 
     fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
@@ -64,19 +64,10 @@ impl Driver for StockKafka {
     }
 
     async fn open(config: KafkaConfig) -> DriverResult<Self> {
-        Ok(Self(
-            Kafka::open(KafkaConfig { client: ClientKind::Tuned, ..config }).await?,
-            Producers::default(),
-        ))
-    }
-
-    fn check_with(config: &KafkaConfig, options: &Options) -> Result<(), QueueError> {
-        Kafka::check_with(config, options)
-    }
-
-    async fn open_with(config: KafkaConfig, options: Options) -> DriverResult<Self> {
-        Kafka::check_with(&config, &options)?;
-        Self::open(super::options::with_properties(&config, &options)?).await
+        config.validate()?;
+        let tuned =
+            KafkaConfig { client: ClientKind::Tuned, adaptive_linger: None, connections: None, ..config };
+        Ok(Self(Kafka::open(tuned).await?, Producers::default()))
     }
 
     fn fatal_error() -> Option<String> {

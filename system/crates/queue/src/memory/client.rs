@@ -4,7 +4,7 @@ use super::{BACKEND, FullPolicy, Memory, MemoryConfig};
 use crate::client::{Client, QueueSpec};
 use crate::message::Message;
 use crate::names::Meaning;
-use crate::{Abilities, Options, QueueError};
+use crate::{Abilities, QueueError};
 
 /// The minimum capacity: at 10,000/s, enough for consumers to stall for a second.
 const CAPACITY: usize = 10_000;
@@ -22,7 +22,7 @@ impl Client for Memory<Message> {
         config.validate()
     }
 
-    fn abilities(_: &MemoryConfig, _: &Options) -> Abilities {
+    fn abilities(_: &MemoryConfig) -> Abilities {
         Abilities {
             description: Some("A queue inside queuebench. It shows how much delay queuebench itself adds."),
             ..Abilities::retrying_by("a nack with the backoff as its delay")

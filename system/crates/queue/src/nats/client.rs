@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{BACKEND, Nats, NatsAuth, NatsConfig, NatsStorage, Secret, schedule};
+use super::{BACKEND, Nats, NatsAuth, NatsConfig, NatsStorage, Secret};
 use crate::address::{split, split_scheme};
 use crate::client::{Client, ClientKind, Credentials, QueueSpec, Visit};
 use crate::driver::Driven;
 use crate::names::Meaning;
-use crate::{Abilities, Durability, Limit, Options, QueueError};
+use crate::{Abilities, Durability, Limit, QueueError};
 
 impl Client for Nats {
     const NAME: &'static str = BACKEND;
     const KNOWS_IDS: bool = true;
-    /// - `schedules`: Whether the stream can delay a message. It needs NATS 2.12, and a load with `delay` turns it on.
-    const OPTIONS: &'static [&'static str] = &[schedule::OPTION];
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("jetstream", Meaning::Same)];
     type Config = NatsConfig;
 
@@ -27,19 +25,7 @@ impl Client for Nats {
         config.validate()
     }
 
-    fn connect_with(
-        config: NatsConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        Self::open_with(config, options)
-    }
-
-    fn check_with(config: &NatsConfig, options: &Options) -> Result<(), QueueError> {
-        config.validate()?;
-        schedule::is_wanted(config, options).map(drop)
-    }
-
-    fn abilities(config: &NatsConfig, _: &Options) -> Abilities {
+    fn abilities(config: &NatsConfig) -> Abilities {
         Abilities {
             has_headers: true,
             delays: config.client == ClientKind::Tuned,

@@ -85,6 +85,9 @@ pub struct NatsConfig {
     pub tls: Option<NatsTls>,
     /// `http://host:port` of the server's monitoring port, the only source of `sync_interval`.
     pub monitor_url: Option<String>,
+    /// Whether the stream can delay a message. It needs NATS 2.12, and a load with `delay` turns it on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub schedules: bool,
 }
 
 /// Where the server keeps a stream.
@@ -140,6 +143,7 @@ impl Default for NatsConfig {
             auth: None,
             tls: None,
             monitor_url: None,
+            schedules: false,
         }
     }
 }
@@ -233,6 +237,9 @@ impl NatsConfig {
                 "consumer",
                 "needs retention work-queue: otherwise every group has its own consumer",
             ));
+        }
+        if self.schedules {
+            super::schedule::refuse_conflicts(self)?;
         }
         match (self.storage, self.durability) {
             (NatsStorage::Memory, Durability::ProcessCrash | Durability::PowerLoss) => Err(setting(

@@ -7,6 +7,7 @@
 //! The futures are boxed. The client library's code then compiles once, with this crate, and not again in every program
 //! and test that uses a queue.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -155,7 +156,7 @@ impl<'a> Attempts<'a> {
                         format!("server at {} refused the log-in as {who}: check `auth`", addresses());
                     return Err(failed(reason));
                 }
-                ConnectErrorKind::ServerParse => {
+                ConnectErrorKind::ServerParse | ConnectErrorKind::Configuration => {
                     return Err(failed(format!("no connection to {}: {}", addresses(), with_causes(&error))));
                 }
                 kind if kind == ConnectErrorKind::Tls || is_tls(&error) => {
@@ -246,7 +247,18 @@ async fn options(
             options = options.tls_first();
         }
     }
+    if verifies_by_ip(config)? {
+        options = options.verify_discovered_servers_by_ip();
+    }
     Ok(options)
+}
+
+/// Whether the connection has TLS, and the user names every server by its IP address. The library checks a server that
+/// the cluster announces against the host name of the one that announced it. Without such a name it would skip them all.
+fn verifies_by_ip(config: &NatsConfig) -> Result<bool, QueueError> {
+    let servers = addresses(config)?;
+    let has_tls = config.tls.is_some() || servers.iter().any(ServerAddr::tls_required);
+    Ok(has_tls && servers.iter().all(|server| server.host().parse::<IpAddr>().is_ok()))
 }
 
 fn addresses(config: &NatsConfig) -> Result<Vec<ServerAddr>, QueueError> {
@@ -261,4 +273,22 @@ fn addresses(config: &NatsConfig) -> Result<Vec<ServerAddr>, QueueError> {
 
 pub(super) fn failed(reason: impl Into<String>) -> QueueError {
     QueueError::Failed { backend: BACKEND, reason: reason.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn announced_servers_are_verified_by_ip_only_where_the_given_ones_are() {
+        for (servers, wanted) in [
+            ("tls://127.0.0.1:4222,tls://[::1]:4222", true),
+            ("tls://127.0.0.1:4222,tls://localhost:4223", false),
+            ("nats://127.0.0.1:4222", false),
+        ] {
+            let servers = servers.split(',').map(str::to_owned).collect();
+            let config = NatsConfig { servers, ..NatsConfig::default() };
+            assert_eq!(verifies_by_ip(&config), Ok(wanted), "{:?}", config.servers);
+        }
+    }
 }

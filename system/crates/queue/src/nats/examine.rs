@@ -12,7 +12,7 @@ use super::connect::{connect, failed};
 use super::{BACKEND, Nats, NatsConfig, NatsStorage, schedule, settings};
 use crate::address::Address;
 use crate::guest::{Choices, Existing, Findings, Guest};
-use crate::{ClientKind, Options, QueueError};
+use crate::{ClientKind, QueueError};
 
 /// The first release that creates consumers as the client library asks for them.
 pub(super) const OLDEST: (u32, u32) = (2, 9);
@@ -24,7 +24,7 @@ const ONLY_TUNED: [&str; 7] = [
     "max_in_flight",
     "max_tries",
     "retry_for_ms",
-    schedule::OPTION,
+    "schedules",
 ];
 
 impl Guest for Nats {
@@ -32,22 +32,15 @@ impl Guest for Nats {
         &config.stream
     }
 
-    fn examine<'a>(
-        config: &'a NatsConfig,
-        options: &'a Options,
-    ) -> BoxFuture<'a, Result<Findings, QueueError>> {
-        Box::pin(examine(config, options))
+    fn examine<'a>(config: &'a NatsConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
+        Box::pin(examine(config))
     }
 
     fn defaults(_: &Value, choices: Choices<'_>) -> Vec<(&'static str, Value)> {
-        Vec::from_iter(choices.delays.then_some((schedule::OPTION, Value::Bool(true))))
+        Vec::from_iter(choices.delays.then_some(("schedules", Value::Bool(true))))
     }
 
-    fn discard<'a>(
-        config: &'a NatsConfig,
-        _: &'a Options,
-        _: &'a [String],
-    ) -> BoxFuture<'a, Result<(), QueueError>> {
+    fn discard<'a>(config: &'a NatsConfig, _: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             let js = context(config).await?;
             match stream(&js, config).await? {
@@ -76,10 +69,10 @@ async fn stream(js: &Context, config: &NatsConfig) -> Result<Option<Value>, Queu
     }
 }
 
-async fn examine(config: &NatsConfig, options: &Options) -> Result<Findings, QueueError> {
+async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
     let (js, mut findings) = (context(config).await?, Findings::of(BACKEND));
     let server = js.client().server_info();
-    let oldest = if schedule::is_wanted(config, options)? { schedule::SINCE } else { OLDEST };
+    let oldest = if config.schedules { schedule::SINCE } else { OLDEST };
     if !findings.version(Some(&server.version), oldest) {
         return Ok(findings);
     }

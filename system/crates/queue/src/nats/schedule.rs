@@ -12,21 +12,16 @@ use jiff::Timestamp;
 use queuebench_nats_admin as admin;
 use uuid::Uuid;
 
+use super::NatsConfig;
 use super::config::setting;
 use super::connect::failed;
-use super::{BACKEND, NatsConfig};
-use crate::{Options, QueueError};
+use crate::QueueError;
 
-/// The option that lets the stream hold schedules.
-pub(super) const OPTION: &str = "schedules";
-/// The first server that has them.
+/// The first server that has schedules.
 pub(super) const SINCE: (u32, u32) = (2, 12);
 
-/// Reads the option, and refuses the settings that do not go with it.
-pub(super) fn is_wanted(config: &NatsConfig, options: &Options) -> Result<bool, QueueError> {
-    if options.get(BACKEND, OPTION)? != Some(true) {
-        return Ok(false);
-    }
+/// Refuses the settings that do not go with schedules.
+pub(super) fn refuse_conflicts(config: &NatsConfig) -> Result<(), QueueError> {
     let full = "a stream with delayed messages drops the oldest when it is full; remove the limit";
     let shared = "delayed messages need a stream of their own; remove it";
     let conflicts = [
@@ -35,7 +30,12 @@ pub(super) fn is_wanted(config: &NatsConfig, options: &Options) -> Result<bool, 
         (config.stream_takes.is_some(), "stream_takes", shared),
         (config.amend, "amend", shared),
     ];
-    conflicts.into_iter().find(|it| it.0).map_or(Ok(true), |(_, key, reason)| Err(setting(key, reason)))
+    for (is_set, key, reason) in conflicts {
+        if is_set {
+            return Err(setting(key, reason));
+        }
+    }
+    Ok(())
 }
 
 /// Lets `stream` hold schedules, and hides them from the queue's consumers.

@@ -9,7 +9,6 @@ use super::config::is_name;
 use super::connect::failed;
 use super::examine::OLDEST;
 use super::{BACKEND, Inner, Nats, NatsConfig};
-use crate::Options;
 use crate::guest::Findings;
 use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Terms};
 
@@ -70,7 +69,7 @@ impl Broker for Nats {
         })
     }
 
-    fn attach<'a>(config: &'a NatsConfig, _: &'a Options, to: &'a Destination) -> Opening<'a, Self> {
+    fn attach<'a>(config: &'a NatsConfig, to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async move {
             config.client.expect_tuned(BACKEND)?;
             let subject = &to.name;
@@ -81,7 +80,12 @@ impl Broker for Nats {
             }
             let mut link = Link::open(config, 64).await?;
             link.stream_of(subject).await?;
-            let config = NatsConfig { stream: String::new(), subject: subject.clone(), ..config.clone() };
+            let config = NatsConfig {
+                stream: String::new(),
+                subject: subject.clone(),
+                schedules: false,
+                ..config.clone()
+            };
             let mut inner = Inner::new(config, link.jetstream());
             inner.published = Some(to.published.clone());
             Ok(Self { inner: Arc::new(inner) })

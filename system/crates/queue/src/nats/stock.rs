@@ -20,8 +20,8 @@ use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::Message;
 use crate::{
-    Abilities, Acknowledge, Bound, Depth, DepthError, Holder, Options, Outcome, Promise, Queue as _,
-    QueueError, RejectReason, SubscribeOptions, UnknownReason,
+    Abilities, Acknowledge, Bound, Depth, DepthError, Holder, Outcome, Promise, Queue as _, QueueError,
+    RejectReason, SubscribeOptions, UnknownReason,
 };
 
 /// The library's default for the messages that a subscription buffers.
@@ -70,7 +70,7 @@ impl Driver for StockNats {
     }
 
     fn abilities(config: &NatsConfig) -> Abilities {
-        Nats::abilities(config, Options::NONE)
+        Nats::abilities(config)
     }
 
     fn changed_defaults(config: &NatsConfig) -> Vec<String> {
@@ -82,7 +82,8 @@ impl Driver for StockNats {
     }
 
     async fn open(config: NatsConfig) -> DriverResult<Self> {
-        Ok(Self(Nats::open(NatsConfig { client: ClientKind::Tuned, ..config }).await?))
+        // This client cannot delay a message, so its stream needs no schedules.
+        Ok(Self(Nats::open(NatsConfig { client: ClientKind::Tuned, schedules: false, ..config }).await?))
     }
 
     fn promise(&self) -> Promise {

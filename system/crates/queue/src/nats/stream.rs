@@ -18,13 +18,9 @@ use crate::{Acknowledge, QueueError};
 
 /// Ensures that the stream exists as configured, and returns true if this call created it. Adjusts `config` to the
 /// stream's actual duplicate window and subjects.
-pub(super) async fn ensure_stream(
-    js: &Context,
-    config: &mut NatsConfig,
-    has_schedules: bool,
-) -> Result<bool, QueueError> {
+pub(super) async fn ensure_stream(js: &Context, config: &mut NatsConfig) -> Result<bool, QueueError> {
     let mut wanted = wanted_stream(config);
-    if has_schedules {
+    if config.schedules {
         schedule::allow(&mut wanted, config);
     }
     match admin::stream::ensure(js, &wanted).await.map_err(failed)? {

@@ -3,23 +3,17 @@
 use serde_json::{Value, json};
 
 use super::config::LONGEST_PAYLOAD;
-use super::variant::{self, Kind, Variant};
+use super::variant::Kind;
 use super::{BACKEND, Postgres, PostgresConfig, Tls, sql};
 use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
-use crate::{Abilities, Durability, Options, QueueError};
+use crate::{Abilities, Durability, QueueError};
 
 impl crate::service::Broker for Postgres {}
 
 impl Client for Postgres {
     const NAME: &'static str = BACKEND;
-    /// - `client`: `tuned` is the default. `stock` is tokio-postgres, used as its documentation shows.
-    /// - `groups`: The number of consumer groups, 1 to 256. Each has a table of its own. A run takes it from the workload.
-    /// - `kind`: `table` is a plain table, and the default. `pgmq` uses that extension.
-    /// - `poll_interval_ms`: Idle consumers poll this often, and producers send no `NOTIFY`. Default none; 100 for pgmq.
-    /// - `pool_size`: The stock client's connections for each producer and each consumer, 1 to 64. Default 4.
-    const OPTIONS: &'static [&'static str] = variant::KEYS;
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[
         ("postgresql", Meaning::Same),
         ("pg", Meaning::Same),
@@ -36,18 +30,7 @@ impl Client for Postgres {
         config.validate()
     }
 
-    fn connect_with(
-        config: PostgresConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        crate::compiled_here(Self::open_with(config, options))
-    }
-
-    fn check_with(config: &PostgresConfig, options: &Options) -> Result<(), QueueError> {
-        Variant::read(config, options).map(drop)
-    }
-
-    fn abilities(_: &PostgresConfig, _: &Options) -> Abilities {
+    fn abilities(_: &PostgresConfig) -> Abilities {
         Abilities {
             delays: true,
             holds_snapshots: true,
@@ -66,12 +49,8 @@ impl Client for Postgres {
     }
 
     fn changed_defaults(config: &PostgresConfig) -> Vec<String> {
-        Self::changed_defaults_with(config, Options::NONE)
-    }
-
-    fn changed_defaults_with(config: &PostgresConfig, options: &Options) -> Vec<String> {
         let mut changed: Vec<_> = sql::VACUUM.split(", ").map(|setting| setting.replace(' ', "")).collect();
-        if Variant::read(config, options).is_ok_and(|variant| variant.kind == Kind::Table) {
+        if config.kind == Kind::Table {
             changed.push(format!("fillfactor={}", sql::FILL_FACTOR));
             changed.extend(sql::INDEX_SCANS_ONLY.map(|(name, value)| format!("{name}={value}")));
         }

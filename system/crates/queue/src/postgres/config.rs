@@ -5,14 +5,15 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::BACKEND;
+use super::variant::{Kind, Variant};
 use crate::secret::Secret;
 use crate::wire::Tls;
-use crate::{Durability, QueueError};
+use crate::{ClientKind, Count, Durability, QueueError};
 
 /// A field holds 1 GB. This limit leaves room for overhead in the protocol and in memory.
 pub(super) const LONGEST_PAYLOAD: usize = 256 * 1024 * 1024;
 
-/// One table of a PostgreSQL server. Times are whole milliseconds. The [module](super) lists further options.
+/// One table of a PostgreSQL server. Times are whole milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PostgresConfig {
@@ -46,6 +47,24 @@ pub struct PostgresConfig {
     pub connect_timeout_ms: u64,
     /// A dead consumer's messages are redelivered after this long.
     pub ack_wait_ms: u64,
+
+    // The record of a run shows the following settings only where they are set.
+    /// `tuned` is the default. `stock` is tokio-postgres, used as its documentation shows, with a row for each statement.
+    #[serde(skip_serializing_if = "ClientKind::is_tuned")]
+    pub client: ClientKind,
+    /// The number of consumer groups, 1 to 256. Each has a table of its own, `TABLE_g0` and so on, and one statement
+    /// fills all of them. A run takes it from the workload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups: Option<Count<256>>,
+    /// `table` is a plain table, and the default. `pgmq` uses that extension, which the database must have.
+    #[serde(skip_serializing_if = "Kind::is_table")]
+    pub kind: Kind,
+    /// Idle consumers poll this often, and producers send no `NOTIFY`. Default none; 100 for pgmq.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub poll_interval_ms: Option<Count<60_000>>,
+    /// The stock client's connections for each producer and each consumer, 1 to 64. Only 1 keeps the order. Default 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool_size: Option<Count<64>>,
 }
 
 /// What happens to a processed row.
@@ -75,6 +94,11 @@ impl Default for PostgresConfig {
             answer_timeout_ms: 10_000,
             connect_timeout_ms: 10_000,
             ack_wait_ms: 30_000,
+            client: ClientKind::Tuned,
+            groups: None,
+            kind: Kind::Table,
+            poll_interval_ms: None,
+            pool_size: None,
         }
     }
 }
@@ -85,6 +109,12 @@ impl PostgresConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
+        Variant::read(self).map(drop)
+    }
+
+    /// Checks each setting by itself. [`Variant::read`] checks how they go together.
+    pub(super) fn validate_each(&self) -> Result<(), QueueError> {
+        self.client.expect_in_build(BACKEND)?;
         super::address::Route::of(self).map_err(|reason| setting("address", &reason))?;
         // PostgreSQL truncates long names, so two of them could collide.
         if self.table.is_empty() || self.table.len() > 50 || self.table.contains(['"', '\'', '\0']) {

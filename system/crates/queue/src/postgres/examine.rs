@@ -10,7 +10,7 @@ use super::variant::{Kind, POOL_SIZE, Variant};
 use super::{BACKEND, Postgres, PostgresConfig, STOCK_BEHIND_POOLER, failed, pgmq, sql};
 use crate::address::Address;
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication};
-use crate::{ClientKind, Durability, Options, QueueError};
+use crate::{ClientKind, Durability, QueueError};
 
 /// The first release with `pg_partition_root`.
 const OLDEST: (u32, u32) = (12, 0);
@@ -20,13 +20,10 @@ impl Guest for Postgres {
         &config.table
     }
 
-    fn examine<'a>(
-        config: &'a PostgresConfig,
-        options: &'a Options,
-    ) -> BoxFuture<'a, Result<Findings, QueueError>> {
+    fn examine<'a>(config: &'a PostgresConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
         Box::pin(async move {
             let (control, mut findings) = (Control::default(), Findings::of(BACKEND));
-            let variant = Variant::read(config, options)?;
+            let variant = Variant::read(config)?;
             findings.unused.extend(match variant.client {
                 ClientKind::Tuned => Some("pool_size"),
                 ClientKind::Stock => (config.batch_messages > 1).then_some("batch_messages"),
@@ -44,14 +41,10 @@ impl Guest for Postgres {
         })
     }
 
-    fn discard<'a>(
-        config: &'a PostgresConfig,
-        options: &'a Options,
-        _: &'a [String],
-    ) -> BoxFuture<'a, Result<(), QueueError>> {
-        Box::pin(async move {
-            Control::default().query(config, &Variant::read(config, options)?.remove()).await.map(drop)
-        })
+    fn discard<'a>(config: &'a PostgresConfig, _: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>> {
+        Box::pin(
+            async move { Control::default().query(config, &Variant::read(config)?.remove()).await.map(drop) },
+        )
     }
 
     /// Spells out what a variant implies, so that the record shows it.

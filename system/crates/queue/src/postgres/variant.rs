@@ -1,28 +1,36 @@
-//! The backend's options: what kind of queue, for how many groups, through which client.
+//! What follows from the settings: what kind of queue, for how many groups, through which client.
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::address::Route;
 use super::config::setting;
-use super::{BACKEND, PostgresConfig, pgmq, sql};
-use crate::{ClientKind, Options, QueueError};
+use super::{PostgresConfig, pgmq, sql};
+use crate::{ClientKind, Count, QueueError};
 
-pub(super) const KEYS: &[&str] = &["client", "groups", "kind", "poll_interval_ms", "pool_size"];
 /// The stock client's connections for each publisher and each subscriber.
 pub(super) const POOL_SIZE: u32 = 4;
 
 /// Whose tables and statements make the queue.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Kind {
+pub enum Kind {
+    /// Our own table.
     #[default]
     Table,
+    /// The extension pgmq.
     Pgmq,
 }
 
-/// The options, checked and with their defaults.
+impl Kind {
+    /// Whether this is the default.
+    pub fn is_table(&self) -> bool {
+        *self == Self::Table
+    }
+}
+
+/// The settings that choose the statements, checked and with their defaults.
 #[derive(Clone, Debug)]
 pub(super) struct Variant {
     pub(super) kind: Kind,
@@ -36,17 +44,13 @@ pub(super) struct Variant {
 
 impl Variant {
     /// Also validates `config`.
-    pub(super) fn read(config: &PostgresConfig, options: &Options) -> Result<Self, QueueError> {
-        config.validate()?;
-        let number = |key, most: u32| match options.get::<u32>(BACKEND, key) {
-            Ok(value) if value.is_none_or(|value| (1..=most).contains(&value)) => Ok(value),
-            _ => Err(setting(key, &format!("must be a whole number from 1 to {most}"))),
-        };
-        let kind: Kind = options.get(BACKEND, "kind")?.unwrap_or_default();
-        let client = ClientKind::of(options, BACKEND)?;
-        let pool_size = match (client, number("pool_size", 64)?) {
-            (ClientKind::Stock, size) => size.unwrap_or(POOL_SIZE) as usize,
-            (ClientKind::Tuned, _) => 1,
+    pub(super) fn read(config: &PostgresConfig) -> Result<Self, QueueError> {
+        config.validate_each()?;
+        let kind = config.kind;
+        let client = config.client;
+        let pool_size = match client {
+            ClientKind::Stock => config.pool_size.map_or(POOL_SIZE, Count::get) as usize,
+            ClientKind::Tuned => 1,
         };
         if client == ClientKind::Stock && Route::of(config).is_ok_and(|route| route.binds_channel) {
             return Err(setting(
@@ -54,11 +58,11 @@ impl Variant {
                 "`stock` does not support `channel_binding=require`; want `tuned`",
             ));
         }
-        let mut tables = match number("groups", 256)? {
+        let mut tables = match config.groups.map(Count::get) {
             None | Some(1) => vec![config.table.clone()],
             Some(groups) => (0..groups).map(|group| format!("{}_g{group}", config.table)).collect(),
         };
-        let mut poll_interval_ms = number("poll_interval_ms", 60_000)?;
+        let mut poll_interval_ms = config.poll_interval_ms.map(Count::get);
         if kind == Kind::Pgmq {
             if config.partitions > 1 {
                 return Err(setting("partitions", "must be 1 with pgmq, which has no hash partitions"));
@@ -83,10 +87,8 @@ impl Variant {
 mod tests {
     use serde_json::json;
 
-    use crate::QueueConfig;
-
     #[test]
-    fn a_wrong_option_is_named_with_what_is_right() {
+    fn a_wrong_setting_is_named_with_what_is_right() {
         for (settings, wanted) in [
             (json!({ "kind": "pgmg" }), "`table` or `pgmq`"),
             (json!({ "client": "plain" }), "`tuned` or `stock`"),
@@ -99,10 +101,7 @@ mod tests {
             (json!({ "kind": "pgmq", "groups": 2, "table": "x".repeat(45) }), "at most 47 bytes"),
             (json!({ "client": "stock", "address": "localhost:1?channel_binding=require" }), "`stock`"),
         ] {
-            let refusal = match serde_json::from_value::<QueueConfig>(json!({ "postgres": settings })) {
-                Ok(config) => config.validate().unwrap_err().to_string(),
-                Err(error) => error.to_string(),
-            };
+            let refusal = crate::config::refusal("postgres", &settings);
             assert!(refusal.contains(wanted), "{settings}: {refusal}");
         }
     }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::address::{Route, SERVER_HEARTBEAT_S};
-use super::variant::{DeliveryLimit, Variant};
+use super::queue_kind::{self, DeliveryLimit};
 use super::{BACKEND, Rabbitmq, Secret, Tls};
 use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
-use crate::{Abilities, ClientKind, Durability, Options, QueueError};
+use crate::{Abilities, ClientKind, Durability, QueueError};
 
 /// One exchange of a RabbitMQ server and the queues behind it. Times are whole milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct RabbitmqConfig {
     pub tls: Option<Tls>,
     /// The exchange. The names of its queues begin with it.
     pub exchange: String,
-    /// The type of the queues.
+    /// The type of the queues. Only quorum queues flush before they acknowledge.
     pub kind: RabbitmqKind,
     /// How many nodes keep each queue.
     pub replicas: u8,
@@ -44,9 +44,18 @@ pub struct RabbitmqConfig {
     pub answer_timeout_ms: u64,
     /// How long opening waits for a server.
     pub connect_timeout_ms: u64,
+
+    // The record of a run shows the following settings only where they are set.
+    /// `tuned` is the default. `stock` is lapin, used as its documentation shows.
+    #[serde(skip_serializing_if = "ClientKind::is_tuned")]
+    pub client: ClientKind,
+    /// How often a quorum queue delivers a message again: `unlimited` (the default) or a number. `server` leaves it to
+    /// the server or its policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivery_limit: Option<DeliveryLimit>,
 }
 
-/// RabbitMQ's `x-queue-type`. For classic queues, set the [option](crate::Options) `kind` to `classic`.
+/// RabbitMQ's `x-queue-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RabbitmqKind {
@@ -54,6 +63,8 @@ pub enum RabbitmqKind {
     Quorum,
     /// An append-only log that consumers read from an offset.
     Stream,
+    /// A queue on one node, without replicas.
+    Classic,
 }
 
 impl Default for RabbitmqConfig {
@@ -72,6 +83,8 @@ impl Default for RabbitmqConfig {
             max_in_flight: 4_096,
             answer_timeout_ms: 15_000,
             connect_timeout_ms: 10_000,
+            client: ClientKind::Tuned,
+            delivery_limit: None,
         }
     }
 }
@@ -99,15 +112,34 @@ impl RabbitmqConfig {
                 return Err(setting(name, &format!("must be from 1 to {most}")));
             }
         }
-        match (self.kind, self.durability) {
-            (RabbitmqKind::Stream, Durability::PowerLoss) => {
-                Err(setting("durability", "streams confirm without a flush: power-loss needs kind `quorum`"))
-            }
-            (_, Durability::NodeLoss) if self.replicas < 3 => {
-                Err(setting("durability", "node-loss needs 3 replicas or more"))
-            }
-            _ => Ok(()),
+        if self.kind == RabbitmqKind::Stream && self.durability == Durability::PowerLoss {
+            return Err(setting(
+                "durability",
+                "streams confirm without a flush: power-loss needs kind `quorum`",
+            ));
         }
+        if self.durability == Durability::NodeLoss && self.replicas < 3 {
+            return Err(setting("durability", "node-loss needs 3 replicas or more"));
+        }
+        if self.delivery_limit.is_some() && self.kind != RabbitmqKind::Quorum {
+            return Err(setting("delivery_limit", "only a quorum queue counts deliveries; remove it"));
+        }
+        self.client.expect_in_build(BACKEND)?;
+        if self.kind == RabbitmqKind::Classic && self.replicas > 1 {
+            return Err(setting("kind", "a classic queue has no replicas; want `quorum` or `stream`"));
+        }
+        if self.kind == RabbitmqKind::Classic && self.durability == Durability::PowerLoss {
+            return Err(setting("kind", "classic queues confirm without a flush: power-loss needs `quorum`"));
+        }
+        if self.client == ClientKind::Stock && self.tls.is_some() {
+            return Err(setting("client", "`stock` is built without TLS; want `tuned`"));
+        }
+        Ok(())
+    }
+
+    /// The delivery limit, with its default.
+    pub(super) fn delivery_limit(&self) -> DeliveryLimit {
+        self.delivery_limit.unwrap_or(DeliveryLimit::Unlimited)
     }
 
     pub(super) fn password(&self) -> &str {
@@ -116,7 +148,7 @@ impl RabbitmqConfig {
 
     pub(super) fn queue_of(&self, group: &str) -> Result<String, QueueError> {
         let queue = match self.kind {
-            RabbitmqKind::Quorum => format!("{}.{group}", self.exchange),
+            RabbitmqKind::Quorum | RabbitmqKind::Classic => format!("{}.{group}", self.exchange),
             RabbitmqKind::Stream => format!("{}.stream", self.exchange),
         };
         if queue.len() > 255 {
@@ -136,12 +168,6 @@ pub(super) fn setting(setting: &'static str, reason: &str) -> QueueError {
 
 impl Client for Rabbitmq {
     const NAME: &'static str = BACKEND;
-    /// - `client`: `tuned` is the default. `stock` is lapin, used as its documentation shows.
-    /// - `delivery_limit`: How often a quorum queue delivers a message again: `unlimited` (the default), `server` or a
-    ///   number.
-    /// - `kind`: The type of the queues: `quorum` (the default), `stream` or `classic`. Only quorum queues flush before
-    ///   they acknowledge.
-    const OPTIONS: &'static [&'static str] = &["client", DeliveryLimit::KEY, "kind"];
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("rabbit", Meaning::Same)];
     type Config = RabbitmqConfig;
 
@@ -153,23 +179,8 @@ impl Client for Rabbitmq {
         config.validate()
     }
 
-    fn is_option(key: &str, value: &Value) -> bool {
-        Self::OPTIONS.contains(&key) && (key != "kind" || RabbitmqKind::deserialize(value).is_err())
-    }
-
-    fn connect_with(
-        config: RabbitmqConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        crate::compiled_here(async move { Self::open_with(config, &options).await })
-    }
-
-    fn check_with(config: &RabbitmqConfig, options: &Options) -> Result<(), QueueError> {
-        Variant::read(config, options).map(drop)
-    }
-
-    fn abilities(config: &RabbitmqConfig, options: &Options) -> Abilities {
-        let is_stock = ClientKind::of(options, BACKEND).is_ok_and(|kind| kind == ClientKind::Stock);
+    fn abilities(config: &RabbitmqConfig) -> Abilities {
+        let is_stock = config.client == ClientKind::Stock;
         let retry = "basic.nack with requeue after the backoff, holding a prefetch slot meanwhile";
         let is_queue = config.kind != RabbitmqKind::Stream;
         Abilities {
@@ -194,17 +205,11 @@ impl Client for Rabbitmq {
     }
 
     fn changed_defaults(config: &RabbitmqConfig) -> Vec<String> {
-        Self::changed_defaults_with(config, Options::NONE)
-    }
-
-    fn changed_defaults_with(config: &RabbitmqConfig, options: &Options) -> Vec<String> {
-        // `check_with` reports wrong options and addresses.
-        let (Ok(variant), Ok(route)) = (Variant::read(config, options), Route::of(&config.address)) else {
-            return Vec::new();
-        };
-        let mut changed = variant.changed_defaults();
+        // `check` reports a wrong address.
+        let Ok(route) = Route::of(&config.address) else { return Vec::new() };
+        let mut changed = queue_kind::changed_arguments(config);
         // It decides how soon a client leaves a frozen node.
-        let heartbeat_s = match variant.client {
+        let heartbeat_s = match config.client {
             ClientKind::Tuned => route.with_cluster_heartbeat().heartbeat_for(config.answer_timeout()),
             ClientKind::Stock => route.heartbeat_for(config.answer_timeout()),
         };

@@ -10,9 +10,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
 
+use super::RabbitmqKind;
 use super::address::Route;
 use super::frame::{self, DURABLE, Frame, Method, PASSIVE, Writer};
-use super::variant::{Kind, Variant};
 use super::{BACKEND, RabbitmqConfig};
 use crate::QueueError;
 use crate::wire::{self, ReadRoom, Stream};
@@ -341,29 +341,29 @@ impl Connection {
     pub(super) async fn declare_queue(
         &mut self,
         queue: &str,
-        Variant { kind, delivery_limit, .. }: Variant,
-        replicas: u8,
+        config: &RabbitmqConfig,
         dead_letters: Option<&str>,
     ) -> Result<(), ConnectionError> {
-        let replicas = replicas.into();
+        let replicas = config.replicas.into();
         let declared = self.call(frame::QUEUE_DECLARE, |to| {
             to.u16(0).short(queue).u8(DURABLE).sized(|to| {
-                let mut to = to.text_field("x-queue-type", kind.name().as_bytes());
+                let mut to = to.text_field("x-queue-type", config.kind.name().as_bytes());
                 if let Some(exchange) = dead_letters {
                     to = to
                         .text_field("x-dead-letter-exchange", exchange.as_bytes())
                         .text_field("x-dead-letter-strategy", b"at-least-once");
                 }
-                if let (Kind::Quorum, Some(limit)) = (kind, delivery_limit.argument()) {
+                if let (RabbitmqKind::Quorum, Some(limit)) = (config.kind, config.delivery_limit().argument())
+                {
                     to = to.number_field("x-delivery-limit", limit);
                 }
-                match kind {
+                match config.kind {
                     // By default the server drops the oldest message at a length limit.
-                    Kind::Quorum => to
+                    RabbitmqKind::Quorum => to
                         .number_field("x-quorum-initial-group-size", replicas)
                         .text_field("x-overflow", b"reject-publish"),
-                    Kind::Classic => to.text_field("x-overflow", b"reject-publish"),
-                    Kind::Stream => to.number_field("x-initial-cluster-size", replicas),
+                    RabbitmqKind::Classic => to.text_field("x-overflow", b"reject-publish"),
+                    RabbitmqKind::Stream => to.number_field("x-initial-cluster-size", replicas),
                 }
             })
         });

@@ -39,7 +39,7 @@ impl Consumer {
         connection.call(frame::BASIC_QOS, |to| to.u32(0).u16(self.prefetch).u8(0)).await?;
         let consumed = connection.call(frame::BASIC_CONSUME, |to| {
             to.u16(0).short(&self.queue).short(CONSUMER_TAG).u8(0).sized(|to| match self.config.kind {
-                RabbitmqKind::Quorum => to,
+                RabbitmqKind::Quorum | RabbitmqKind::Classic => to,
                 RabbitmqKind::Stream => to.number_field("x-stream-offset", self.next_offset),
             })
         });

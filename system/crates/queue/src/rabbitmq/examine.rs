@@ -5,15 +5,15 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::RabbitmqKind;
 use super::address::{Route, USED, USED_WITH_TLS};
 use super::config::setting;
 use super::connection::{ACCESS_REFUSED, Connection, ConnectionError, timed_out};
 use super::frame::{self, Frame};
-use super::variant::{Kind, Variant};
 use super::{BACKEND, Rabbitmq, RabbitmqConfig, content, management, other_product};
+use crate::QueueError;
 use crate::guest::{Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::message::Message;
-use crate::{Options, QueueError};
 
 const NEEDS_MANAGEMENT: &str =
     "cannot be read without `?management=http://HOST:15672` and a user who may see them";
@@ -26,16 +26,12 @@ impl Guest for Rabbitmq {
         &config.exchange
     }
 
-    fn examine<'a>(
-        config: &'a RabbitmqConfig,
-        options: &'a Options,
-    ) -> BoxFuture<'a, Result<Findings, QueueError>> {
-        Box::pin(examine(config, options))
+    fn examine<'a>(config: &'a RabbitmqConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
+        Box::pin(examine(config))
     }
 
     fn discard<'a>(
         config: &'a RabbitmqConfig,
-        _: &'a Options,
         groups: &'a [String],
     ) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
@@ -50,11 +46,13 @@ impl Guest for Rabbitmq {
     }
 }
 
-async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings, QueueError> {
-    let variant @ Variant { kind, delivery_limit, .. } = Variant::read(config, options)?;
+async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
+    config.validate()?;
+    let kind = config.kind;
+    let delivery_limit = config.delivery_limit();
     let route = Route::of(&config.address).map_err(|reason| setting("address", &reason))?;
     let (mut connection, mut findings) = (Connection::open(config).await?, Findings::of(BACKEND));
-    let oldest = if kind == Kind::Stream { (3, 9) } else { (3, 8) };
+    let oldest = if kind == RabbitmqKind::Stream { (3, 9) } else { (3, 8) };
     let version = connection.properties.get("version").map(String::as_str);
     let product = other_product(&connection.properties).map(str::to_owned);
     if let Some(product) = &product {
@@ -77,7 +75,7 @@ async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings,
             .map_err(|_| timed_out())??;
     }
     if let Some(product) = product.as_deref().filter(|_| findings.obstacles.is_empty()) {
-        match try_queue(&mut connection, config, variant).await {
+        match try_queue(&mut connection, config).await {
             Err(ConnectionError::Closed(_, reason)) => {
                 findings
                     .obstacles
@@ -156,13 +154,9 @@ fn absent_queue(config: &RabbitmqConfig) -> String {
 }
 
 /// Declares a queue as a trial does, and deletes it.
-async fn try_queue(
-    connection: &mut Connection,
-    config: &RabbitmqConfig,
-    variant: Variant,
-) -> Result<(), ConnectionError> {
+async fn try_queue(connection: &mut Connection, config: &RabbitmqConfig) -> Result<(), ConnectionError> {
     let queue = absent_queue(config);
-    connection.declare_queue(&queue, variant, config.replicas, None).await?;
+    connection.declare_queue(&queue, config, None).await?;
     connection.delete(frame::QUEUE_DELETE, &queue).await
 }
 
@@ -206,11 +200,11 @@ async fn alarms(connection: &mut Connection, findings: &mut Findings) -> Result<
     Ok(())
 }
 
-fn policies(all: &[Value], config: &RabbitmqConfig, kind: Kind, findings: &mut Findings) {
+fn policies(all: &[Value], config: &RabbitmqConfig, kind: RabbitmqKind, findings: &mut Findings) {
     let own_kind = match kind {
-        Kind::Quorum => "quorum_queues",
-        Kind::Stream => "streams",
-        Kind::Classic => "classic_queues",
+        RabbitmqKind::Quorum => "quorum_queues",
+        RabbitmqKind::Stream => "streams",
+        RabbitmqKind::Classic => "classic_queues",
     };
     let (mut shown, mut may_drop) = (Vec::new(), false);
     for policy in
@@ -218,7 +212,7 @@ fn policies(all: &[Value], config: &RabbitmqConfig, kind: Kind, findings: &mut F
     {
         let text = format!("{} for {}: {}", policy["name"], policy["pattern"], policy["definition"]);
         // At a length limit our queues refuse new messages, unless the policy says otherwise.
-        let refuses = kind != Kind::Stream && policy["definition"]["overflow"] != "drop-head";
+        let refuses = kind != RabbitmqKind::Stream && policy["definition"]["overflow"] != "drop-head";
         let mut keys = DROPPING.iter().filter(|key| !(refuses && key.starts_with("max-length")));
         if keys.any(|key| policy["definition"].get(key).is_some_and(|limit| limit != -1)) {
             // Only the server can match other patterns.

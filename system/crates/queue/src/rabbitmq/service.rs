@@ -4,11 +4,10 @@
 
 use super::connection::Connection;
 use super::publisher::Target;
-use super::variant::Variant;
 use super::{BACKEND, Rabbitmq, RabbitmqConfig};
+use crate::QueueError;
 use crate::guest::Findings;
 use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Role, Terms};
-use crate::{Options, QueueError};
 
 mod binding;
 mod copies;
@@ -28,14 +27,10 @@ impl Broker for Rabbitmq {
         ..Terms::of("queue or exchange")
     });
 
-    fn attach<'a>(
-        config: &'a RabbitmqConfig,
-        options: &'a Options,
-        to: &'a Destination,
-    ) -> Opening<'a, Self> {
+    fn attach<'a>(config: &'a RabbitmqConfig, to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async move {
-            let variant = Variant::read(config, options)?;
-            variant.client.expect_tuned(BACKEND)?;
+            config.validate()?;
+            config.client.expect_tuned(BACKEND)?;
             let mut connection = Connection::open(config).await?;
             let name = to.name.clone();
             // A queue and an exchange may have one name. Only an exchange has a use for keys.
@@ -52,7 +47,7 @@ impl Broker for Rabbitmq {
                 return Err(failed(format!("there is no queue or exchange `{name}`{hint}")));
             };
             connection.close().await;
-            Ok(Self::new(config.clone(), variant, target))
+            Ok(Self::new(config.clone(), target))
         })
     }
 

@@ -7,12 +7,10 @@ use super::{BACKEND, Redis, RedisConfig, Tls};
 use crate::address::Address;
 use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
-use crate::{Abilities, ClientKind, Options, QueueError};
+use crate::{Abilities, ClientKind, QueueError};
 
 impl Client for Redis {
     const NAME: &'static str = BACKEND;
-    /// - `client`: `tuned` is the default. `stock` is the redis crate, used as its documentation shows.
-    const OPTIONS: &'static [&'static str] = &["client"];
     const OTHER_NAMES: &'static [(&'static str, Meaning)] =
         &[("valkey", Meaning::Preset { key: "server", value: "valkey" })];
     type Config = RedisConfig;
@@ -25,19 +23,7 @@ impl Client for Redis {
         config.validate()
     }
 
-    fn connect_with(
-        config: RedisConfig,
-        options: Options,
-    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
-        crate::compiled_here(async move { Self::open_with(config, ClientKind::of(&options, BACKEND)?).await })
-    }
-
-    fn check_with(config: &RedisConfig, options: &Options) -> Result<(), QueueError> {
-        config.validate()?;
-        ClientKind::of(options, BACKEND).map(drop)
-    }
-
-    fn abilities(config: &RedisConfig, _: &Options) -> Abilities {
+    fn abilities(config: &RedisConfig) -> Abilities {
         Abilities {
             has_headers: true,
             gains_by_resubscribing: true,
@@ -54,17 +40,13 @@ impl Client for Redis {
     }
 
     fn changed_defaults(config: &RedisConfig) -> Vec<String> {
-        Self::changed_defaults_with(config, Options::NONE)
-    }
-
-    fn changed_defaults_with(config: &RedisConfig, options: &Options) -> Vec<String> {
         let mut changed = Vec::new();
         // A stream keeps its entries until somebody trims it.
         if config.trim {
             changed.push("trim=true".to_owned());
         }
         // The library gives a request up after 500 ms.
-        if ClientKind::of(options, BACKEND).is_ok_and(|client| client == ClientKind::Stock) {
+        if config.client == ClientKind::Stock {
             changed.push(format!("answer_timeout_ms={}", config.answer_timeout_ms));
         }
         changed

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::BACKEND;
 use crate::secret::Secret;
 use crate::wire::Tls;
-use crate::{Durability, QueueError};
+use crate::{ClientKind, Durability, QueueError};
 
 /// The largest payload that Redis accepts by default.
 pub(super) const LONGEST_PAYLOAD: usize = 512 * 1024 * 1024 - 1024;
@@ -43,6 +43,9 @@ pub struct RedisConfig {
     pub connect_timeout_ms: u64,
     /// A dead consumer's messages are redelivered to its group after this long.
     pub ack_wait_ms: u64,
+    /// `tuned` is the default. `stock` is the redis crate, used as its documentation shows.
+    #[serde(skip_serializing_if = "ClientKind::is_tuned")]
+    pub client: ClientKind,
 }
 
 impl Default for RedisConfig {
@@ -60,6 +63,7 @@ impl Default for RedisConfig {
             answer_timeout_ms: 5_000,
             connect_timeout_ms: 10_000,
             ack_wait_ms: 30_000,
+            client: ClientKind::Tuned,
         }
     }
 }
@@ -95,7 +99,7 @@ impl RedisConfig {
                 return Err(setting(name, "must be at least 1"));
             }
         }
-        Ok(())
+        self.client.expect_in_build(BACKEND)
     }
 
     pub(super) fn answer_timeout(&self) -> Duration {

@@ -11,7 +11,7 @@ use super::control::{Control, EVIDENCE, text};
 use super::resp::Item;
 use super::{BACKEND, Redis, RedisConfig, address, entry, failed, other_product};
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
-use crate::{Durability, Options, QueueError};
+use crate::{Durability, QueueError};
 
 /// The first release that counts a group's lag.
 const OLDEST: (u32, u32) = (7, 0);
@@ -38,15 +38,11 @@ impl Guest for Redis {
         &config.stream
     }
 
-    fn examine<'a>(config: &'a RedisConfig, _: &'a Options) -> BoxFuture<'a, Result<Findings, QueueError>> {
+    fn examine<'a>(config: &'a RedisConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
         Box::pin(examine(Arc::new(config.clone())))
     }
 
-    fn discard<'a>(
-        config: &'a RedisConfig,
-        _: &'a Options,
-        _: &'a [String],
-    ) -> BoxFuture<'a, Result<(), QueueError>> {
+    fn discard<'a>(config: &'a RedisConfig, _: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move { Control::open(Arc::new(config.clone())).await?.remove().await })
     }
 

@@ -11,7 +11,6 @@ use super::publisher::Layout;
 use super::{Redis, RedisConfig, failed, other_product};
 use crate::guest::Findings;
 use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Terms};
-use crate::{ClientKind, Options};
 
 mod extent;
 mod group;
@@ -47,9 +46,9 @@ impl Broker for Redis {
         })
     }
 
-    fn attach<'a>(config: &'a RedisConfig, options: &'a Options, to: &'a Destination) -> Opening<'a, Self> {
+    fn attach<'a>(config: &'a RedisConfig, to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async move {
-            ClientKind::of(options, super::BACKEND)?.expect_tuned(super::BACKEND)?;
+            config.client.expect_tuned(super::BACKEND)?;
             let config = of_stream(config, to);
             let control = Arc::new(Control::open(Arc::clone(&config)).await?);
             // A user who may only write cannot ask, and learns of a misspelt name from the rejections.

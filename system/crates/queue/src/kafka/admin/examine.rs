@@ -14,11 +14,11 @@ use super::{Admin, FoundTopic, failed};
 use crate::guest::{
     Choices, Existing, Findings, Flushing, Guest, Proof, Replication, SHORT_RETENTION_MS, UNREAD,
 };
+use crate::kafka::config::{Acks, ShareGroups};
 use crate::kafka::native::{self, Change};
-use crate::kafka::options::{ShareGroups, asks_leader_only, with_properties};
 use crate::kafka::stats::ClientStatus;
 use crate::kafka::{BACKEND, Kafka, KafkaConfig, blocking};
-use crate::{Durability, Options, QueueError};
+use crate::{Durability, QueueError};
 
 type Settings = BTreeMap<String, String>;
 
@@ -43,27 +43,18 @@ impl Guest for Kafka {
         &config.topic
     }
 
-    fn examine<'a>(
-        config: &'a KafkaConfig,
-        options: &'a Options,
-    ) -> BoxFuture<'a, Result<Findings, QueueError>> {
+    fn examine<'a>(config: &'a KafkaConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
         Box::pin(async move {
-            let (config, share) = (with_properties(config, options)?, ShareGroups::of(config, options)?);
-            let is_zstd = options.get::<String>(BACKEND, "compression")?.is_some();
-            let mut findings =
-                blocking::run("examine", move || admin(config)?.examine(share.as_ref())).await??;
-            // It is this setting that has become the property.
-            findings.unused.retain(|name| *name != "compression" || !is_zstd);
-            Ok(findings)
+            let share = ShareGroups::from_config(config)?;
+            let config = config.clone();
+            blocking::run("examine", move || admin(config)?.examine(share.as_ref())).await?
         })
     }
 
-    fn discard<'a>(
-        config: &'a KafkaConfig,
-        options: &'a Options,
-        groups: &'a [String],
-    ) -> BoxFuture<'a, Result<(), QueueError>> {
-        let (config, groups, share) = (config.clone(), groups.to_vec(), ShareGroups::of(config, options));
+    fn discard<'a>(config: &'a KafkaConfig, groups: &'a [String]) -> BoxFuture<'a, Result<(), QueueError>> {
+        let share = ShareGroups::from_config(config);
+        let config = config.clone();
+        let groups = groups.to_vec();
         let remove = move || Admin { created: true, ..admin(config)? }.remove_with(&groups, share?.as_ref());
         Box::pin(async move { blocking::run("remove", remove).await? })
     }
@@ -90,6 +81,12 @@ impl Guest for Kafka {
         }
         defaults
     }
+}
+
+/// Whether a queue's settings, as JSON, ask for the leader's acknowledgement alone.
+fn asks_leader_only(settings: &Value) -> bool {
+    let places = [&settings["acks"], &settings["properties"]["acks"]];
+    places.into_iter().any(|acks| Acks::from_json(acks) == Some(Acks::Leader))
 }
 
 fn admin(config: KafkaConfig) -> Result<Admin, QueueError> {

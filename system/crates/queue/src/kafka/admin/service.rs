@@ -14,11 +14,11 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::{Admin, Probe, STEP, failed};
+use crate::QueueError;
 use crate::kafka::native::{TopicPartition, group_offsets};
 use crate::kafka::stats::ClientStatus;
 use crate::kafka::{Kafka, KafkaConfig, blocking};
 use crate::service::{Broker, Destination, Group, Opening, Results, Role, Terms};
-use crate::{Options, QueueError};
 
 mod group;
 mod markers;
@@ -41,8 +41,8 @@ type Offsets = BTreeMap<TopicPartition, u64>;
 impl Broker for Kafka {
     const TERMS: Option<Terms> = Some(Terms { has_keys: true, commits: true, ..Terms::of("topic") });
 
-    fn attach<'a>(config: &'a KafkaConfig, options: &'a Options, to: &'a Destination) -> Opening<'a, Self> {
-        Box::pin(Self::open_by(of_topic(config, to), options.clone(), |config, status| {
+    fn attach<'a>(config: &'a KafkaConfig, to: &'a Destination) -> Opening<'a, Self> {
+        Box::pin(Self::open_by(of_topic(config, to), |config, status| {
             let mut admin = Admin::find(config, status)?;
             admin.adopt_size_limit();
             admin.await_partitions()?;

@@ -5,8 +5,8 @@ use rdkafka::consumer::Consumer as _;
 use super::{Admin, failed};
 use crate::QueueError;
 use crate::guest::RUN_PREFIX;
+use crate::kafka::config::ShareGroups;
 use crate::kafka::native::{Change, alter_group};
-use crate::kafka::options::ShareGroups;
 
 impl Admin {
     pub(in crate::kafka) fn alter_group(

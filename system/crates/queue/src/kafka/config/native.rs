@@ -62,8 +62,11 @@ impl SaslMechanism {
 }
 
 impl KafkaConfig {
-    /// Applies the user's properties, which override ours.
+    /// Applies the user's `acks` and properties, which override ours.
     pub(super) fn with_properties(&self, mut config: ClientConfig) -> ClientConfig {
+        if let Some(acks) = self.acks {
+            config.set("acks", acks.property());
+        }
         for (name, value) in &self.properties {
             config.set(canonical(name), value);
         }

@@ -1,8 +1,8 @@
 //! Validates the settings before connecting. Each error names its setting.
 
-use super::{ENVELOPE_BYTES, KafkaConfig, SaslMechanism, builtin_features};
+use super::{Acks, Compression, ENVELOPE_BYTES, KafkaConfig, SaslMechanism, ShareGroups, builtin_features};
 use crate::kafka::{invalid, token};
-use crate::{Durability, QueueError};
+use crate::{ClientKind, Durability, QueueError};
 
 /// The properties that this backend's promises depend on, with all their aliases.
 const RESERVED: &[&str] = &[
@@ -78,7 +78,7 @@ impl KafkaConfig {
         if self.durability == Durability::NodeLoss && (self.replication < 3 || one_in_sync) {
             return wrong("durability", "node-loss needs 3 replicas or more, 2 of them in sync");
         }
-        if self.client == crate::ClientKind::Stock && self.transactions.is_some() {
+        if self.client == ClientKind::Stock && self.transactions.is_some() {
             return wrong("client", "`stock` has no transactions; want `tuned`");
         }
         // librdkafka's own bound on message.max.bytes is 1,000,000,000.
@@ -124,11 +124,52 @@ impl KafkaConfig {
             return wrong("properties", reason);
         }
         self.validate_acks()?;
-        self.validate_security()
+        self.validate_security()?;
+        self.validate_publishing()?;
+        ShareGroups::from_config(self)?;
+        Ok(())
+    }
+
+    /// Refuses a setting whose property is also among `properties`, with another value.
+    fn expect_no_other_value(
+        &self,
+        setting: &'static str,
+        property: &str,
+        value: &str,
+    ) -> Result<(), QueueError> {
+        if self.properties.get(property).is_some_and(|given| given != value) {
+            return Err(invalid(setting, "`properties` has another value for it; want only one of them"));
+        }
+        Ok(())
+    }
+
+    fn validate_publishing(&self) -> Result<(), QueueError> {
+        if self.compression == Compression::Zstd {
+            self.expect_no_other_value("compression", "compression.type", "zstd")?;
+        }
+        if self.connections.is_some_and(|connections| connections.get() > 1) {
+            if self.client == ClientKind::Stock {
+                return Err(invalid("connections", "the stock client has one; want `client = \"tuned\"`"));
+            }
+            if self.transactions.is_some() {
+                return Err(invalid(
+                    "connections",
+                    "a transaction takes one connection; want no `transactions`",
+                ));
+            }
+        }
+        if self.adaptive_linger == Some(true) && !self.can_adapt_linger() {
+            return Err(invalid("adaptive_linger", "needs the tuned client, and no `transactions`"));
+        }
+        Ok(())
     }
 
     fn validate_acks(&self) -> Result<(), QueueError> {
-        match self.properties.get("acks").map(String::as_str) {
+        let setting = self.acks.map(Acks::property);
+        if let Some(value) = setting {
+            self.expect_no_other_value("acks", "acks", value)?;
+        }
+        match self.properties.get("acks").map(String::as_str).or(setting) {
             Some("1") if self.durability == Durability::NodeLoss => Err(invalid(
                 "durability",
                 "node-loss needs `acks = \"all\"`; with 1 only the leader has a message",
@@ -179,6 +220,8 @@ fn topic_name_fault(name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn fault(change: impl FnOnce(&mut KafkaConfig)) -> String {
@@ -234,5 +277,56 @@ mod tests {
         config.properties.insert("sasl.password".to_owned(), "hunter2".to_owned());
         let shown = format!("{config:?}");
         assert!(!shown.contains("hunter2") && shown.contains("sasl.password"), "{shown}");
+    }
+
+    #[test]
+    fn what_cannot_work_is_refused_by_name() {
+        let lock = json!({ "share.record.lock.duration.ms": "soon" });
+        let start = json!({ "share.auto.offset.reset": "latest" });
+        for (settings, wanted) in [
+            (json!({ "acks": 0 }), "0 is not supported"),
+            (json!({ "acks": 2, "client": "stock" }), "2 is not supported"),
+            (json!({ "acks": 1, "properties": { "acks": "all" } }), "another value"),
+            (json!({ "acks": 1, "durability": "node-loss", "replication": 3 }), "node-loss needs `acks"),
+            (json!({ "acks": 1, "transactions": { "transactional_id": "t" } }), "`transactions`: need `acks"),
+            (json!({ "compression": "brotli" }), "`lz4`, `zstd`"),
+            (json!({ "compression": "zstd", "properties": { "compression.type": "lz4" } }), "another value"),
+            (json!({ "group_typ": "share" }), "`group_type`"),
+            (json!({ "group_type": "shared" }), "expected `consumer` or `share`"),
+            (json!({ "group_type": "share", "client": "stock" }), "no share consumer"),
+            (json!({ "group_type": "share", "transactions": { "transactional_id": "t" } }), "at least once"),
+            (
+                json!({ "group_type": "share", "properties": { "group.protocol": "classic" } }),
+                "group.protocol",
+            ),
+            (
+                json!({ "group_type": "share", "properties": { "share.acknowledgement.mode": "x" } }),
+                "is set by",
+            ),
+            (json!({ "group_type": "share", "group_settings": lock }), "must be a number"),
+            (json!({ "group_type": "share", "group_settings": start }), "would skip"),
+            (json!({ "group_settings": {} }), "needs `group_type"),
+        ] {
+            let error = crate::config::refusal("kafka", &settings);
+            assert!(error.contains(wanted), "{settings}: {error}");
+        }
+    }
+
+    #[test]
+    fn zstd_reaches_both_producers() {
+        let config = KafkaConfig { compression: Compression::Zstd, ..KafkaConfig::default() };
+        for producer in [config.producer(0), config.stock_producer()] {
+            assert_eq!(producer.get("compression.type"), Some("zstd"));
+            producer.create_native_config().unwrap();
+        }
+    }
+
+    #[test]
+    fn leader_only_acks_reach_both_producers_and_turn_idempotence_off() {
+        let config = KafkaConfig { acks: Some(Acks::Leader), ..KafkaConfig::default() };
+        for producer in [config.producer(0), config.stock_producer()] {
+            assert_eq!(producer.get("acks"), Some("1"));
+            assert_ne!(producer.get("enable.idempotence"), Some("true"));
+        }
     }
 }
