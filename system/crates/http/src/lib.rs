@@ -1,4 +1,5 @@
 //! One HTTP request on a connection of its own, for probes and management calls. It is not for load.
+//! This crate is internal, and any release may change it.
 //!
 //! The caller sets the time limit. No task is spawned, so dropping the future closes the connection. The futures are
 //! boxed, so that hyper's client is compiled once.

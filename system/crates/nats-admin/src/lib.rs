@@ -1,11 +1,10 @@
-//! Looks up, creates, changes and deletes JetStream's streams and consumers, and reads the server's settings. Use it
-//! through the NATS backend of `queuebench-queue`.
+//! Looks up, creates, changes and deletes JetStream's streams and consumers, and reads the server's settings. This
+//! crate is internal, and any release may change it. It serves the NATS backend of `queuebench-queue`.
 //!
 //! None of this runs per message. The futures are boxed, so that the client library's large parsers are compiled once.
 //!
 //! Errors are text for the user.
 
-#[doc(hidden)]
 pub mod account;
 pub mod consumer;
 pub mod monitor;

@@ -98,7 +98,6 @@ pub fn messages<'a>(js: &'a Context, name: &'a str) -> Answer<'a, u64> {
 }
 
 /// The stream as the server has it now.
-#[doc(hidden)]
 pub fn info<'a>(js: &'a Context, name: &'a str) -> Answer<'a, jetstream::stream::Info> {
     Box::pin(async move {
         let stream = js.get_stream(name).await.map_err(|error| not_shown(name, &with_causes(&error)))?;
@@ -107,7 +106,6 @@ pub fn info<'a>(js: &'a Context, name: &'a str) -> Answer<'a, jetstream::stream:
 }
 
 /// Whether the server answers that it has no such stream.
-#[doc(hidden)]
 pub fn is_absent<'a>(js: &'a Context, name: &'a str) -> Answer<'a, bool> {
     Box::pin(async move {
         let Err(error) = js.get_stream(name).await else { return Ok(false) };
@@ -121,7 +119,6 @@ pub fn is_absent<'a>(js: &'a Context, name: &'a str) -> Answer<'a, bool> {
 }
 
 /// How many of the stream's messages have another subject than `subject`.
-#[doc(hidden)]
 pub fn messages_outside<'a>(js: &'a Context, name: &'a str, subject: &'a str) -> Answer<'a, u64> {
     Box::pin(async move {
         let filter = serde_json::json!({ "subjects_filter": subject });

@@ -91,7 +91,7 @@ impl Settings {
 
     /// Loads the settings of one program. Invalid variables of the other programs do not stop it.
     pub(super) fn load_part<P: ProgramSettings>(file: Option<&Path>, env: &Env) -> Result<P, ConfigError> {
-        let mut part = P::of(Self::read(file)?);
+        let mut part = P::from_settings(Self::read(file)?);
         let applied = part.apply(env);
         for warning in env.warnings(&Self::names()) {
             tracing::warn!("{warning}");
@@ -138,7 +138,7 @@ fn describe_toml_error(text: &str, error: &toml::de::Error) -> String {
 /// The settings of one program.
 pub(super) trait ProgramSettings: Sized {
     /// Extracts this program's section.
-    fn of(settings: Settings) -> Self;
+    fn from_settings(settings: Settings) -> Self;
     /// Applies overrides from environment variables.
     fn apply(&mut self, env: &Env) -> Result<(), ConfigError>;
 }
@@ -247,7 +247,7 @@ impl Default for GatewayConfig {
 }
 
 impl ProgramSettings for GatewayConfig {
-    fn of(settings: Settings) -> Self {
+    fn from_settings(settings: Settings) -> Self {
         settings.gateway
     }
 
@@ -307,7 +307,7 @@ impl Default for IngestConfig {
 }
 
 impl ProgramSettings for IngestConfig {
-    fn of(settings: Settings) -> Self {
+    fn from_settings(settings: Settings) -> Self {
         settings.ingest
     }
 

@@ -8,7 +8,7 @@ use super::config::Settings;
 use super::gateway::{self, Gateway};
 use super::grpc::{self, GrpcServer};
 use super::ingest::{self, Ingest};
-use super::processor::{self, Parts, Prefix, Processing, Processor, ShutdownError};
+use super::processor::{self, Parts, Processing, Processor, ShutdownError};
 use queuebench_queue::Queue;
 
 /// Shutdown deadline for the running services when a later one fails to start.
@@ -80,14 +80,6 @@ pub async fn start_with<Q: Queue, P: Processing>(
     on_loopback(&mut settings);
     let processor = processor::start_with(settings.processor.clone(), parts).await?;
     start_front(settings, processor).await
-}
-
-/// Starts all four services over the caller's queue, with the standard processing.
-///
-/// # Errors
-/// As [`start`].
-pub async fn start_over<Q: Queue>(settings: Settings, queue: Q) -> Result<Embedded, StartError> {
-    start_with::<Q, Prefix>(settings, Parts::over(queue)).await
 }
 
 /// Starts the other three services in front of `processor`.

@@ -164,7 +164,7 @@ impl Gateway {
 impl HttpApi for Inner {
     async fn respond(self: Arc<Self>, request: Request<&mut Incoming>, client: SocketAddr) -> HttpResponse {
         let started = Instant::now();
-        let route = Route::of(request.uri().path());
+        let route = Route::from_path(request.uri().path());
         let method = request.method().clone();
         let record = |status| {
             let took = started.elapsed();

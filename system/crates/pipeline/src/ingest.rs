@@ -235,7 +235,8 @@ impl HttpApi for Inner {
             "/stats" => ("/stats", respond::json(StatusCode::OK, self.counters.stats())),
             "/metrics" => ("/metrics", respond::metrics(self.registry.render())),
             stream::PATH => {
-                let limits = StreamLimits::of(&self.config.server, self.config.server.max_body_bytes);
+                let limits =
+                    StreamLimits::from_server(&self.config.server, self.config.server.max_body_bytes);
                 (stream::PATH, stream::server::upgrade(request, Arc::clone(&self), limits, &self.lifecycle))
             }
             _ => (UNMATCHED, respond::not_found()),

@@ -1,5 +1,7 @@
 //! Four services that accept messages over HTTP or gRPC, put them into a queue and process them.
 //!
+//! This crate is internal, and any release may change it. Users get a part of it as `queuebench_system::pipeline`.
+//!
 //! An HTTP request passes the [`gateway`] (tokens and rate limits) and [`ingest`] (which makes it a message) to the
 //! [`processor`], which owns the queue and the workers. The [`grpc`] server calls the processor directly.
 //!

@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::config::{ConfigError, ProcessorConfig};
-use queuebench_queue::{AnyQueue, Durability, Queue, QueueError};
+use queuebench_queue::{Durability, Queue, QueueError};
 
 mod backend;
 mod configured;
@@ -23,7 +23,6 @@ mod depth;
 mod enqueuer;
 mod feed;
 mod message;
-mod partials;
 mod pool;
 mod processing;
 mod redundant;
@@ -97,21 +96,6 @@ impl<Q> Parts<Q, Prefix> {
     /// The standard processing over `queue`.
     pub fn over(queue: Q) -> Self {
         Self { queue, processing: Prefix, dead_letters: None, results: None }
-    }
-}
-
-impl Parts<AnyQueue, Prefix> {
-    /// The standard processing over the queue that `config` names. A durable queue also gets a durable dead-letter
-    /// queue.
-    ///
-    /// The queue is opened once, and a composite recognises copies only within this process. [`start_processing`] has
-    /// neither limit.
-    ///
-    /// # Errors
-    /// When a setting is invalid (checked before connecting) or a queue cannot be opened.
-    pub async fn open(config: &ProcessorConfig) -> Result<Self, StartError> {
-        config.validate()?;
-        backend::open(config).await
     }
 }
 

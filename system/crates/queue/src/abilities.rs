@@ -67,7 +67,6 @@ pub struct Abilities {
 
 /// What a load with many topics and clients takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Footprint {
     /// Our open files for a topic, for a producer and for a consumer.
     pub files: [u32; 3],

@@ -8,7 +8,6 @@ use crate::secret::Secret;
 
 mod parts;
 
-#[doc(hidden)]
 pub use parts::Address;
 
 /// Splits a comma-separated list of addresses.

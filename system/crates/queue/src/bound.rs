@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 /// What [`Queue::bounds`](crate::Queue::bounds) states.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
     /// Each `holder` carries at most so much in a round trip. `setting` is the key of a profile that raises it.
@@ -21,7 +20,6 @@ pub enum Bound {
 }
 
 /// Who has a bound to itself.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     Publisher,
@@ -32,7 +30,6 @@ pub enum Holder {
     Group,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
     Messages(usize),

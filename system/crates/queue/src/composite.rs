@@ -31,7 +31,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     Completions, DeliveryPromise, Depth, DepthError, Promise, Queue, QueueError, Statistics, Storage,
-    SubscribeOptions, Subscriber, Token,
+    SubscribeOptions, Subscriber,
 };
 use crate::counters::Counters;
 use crate::message::MessageId;
@@ -41,32 +41,26 @@ mod config;
 mod delivery;
 mod fingerprint;
 mod health;
+mod in_flight;
 mod marks;
 mod merge;
 mod publisher;
 mod strategy;
 mod subscriber;
-mod table;
 #[cfg(test)]
 mod tests;
 
 pub use config::CompositeConfig;
 pub use delivery::CompositeDelivery;
-#[doc(hidden)]
 pub use marks::{Mark, Marks};
 pub use publisher::CompositePublisher;
-#[doc(hidden)]
 pub use strategy::MAX_CHILDREN;
-pub use strategy::{ChildOutcomes, ChildSet, Strategy};
+pub use strategy::{ChildSet, Strategy};
 pub use subscriber::CompositeSubscriber;
 
-/// Deprecated name of [`ChildOutcomes`].
-#[deprecated(note = "renamed to `ChildOutcomes`")]
-pub type Answers = ChildOutcomes;
-
 use health::Health;
+use in_flight::{InFlightTable, TableContext};
 use merge::{Matching, Merge};
-use table::{Table, TableContext};
 
 pub(crate) const BACKEND: &str = "composite";
 
@@ -75,26 +69,8 @@ const MIN_CLOSE_TIME: Duration = Duration::from_millis(100);
 
 type ChildDelivery<Q> = <<Q as Queue>::Subscriber as Subscriber>::Delivery;
 
-/// A message that some children acknowledged, while the others rejected it or may not have it.
-#[derive(Clone, Debug)]
-pub struct Partial {
-    /// The token that the publisher gave it.
-    pub token: Token,
-    /// Its id. If the publish was not acknowledged, publishing the message again under this id completes it.
-    pub id: MessageId,
-    /// Each child's outcome, by its index in [`Composite::children`].
-    pub answers: ChildOutcomes,
-}
-
-/// Receives a report for each message that only some children acknowledged.
-pub trait Partials: Send + Sync + 'static {
-    /// Called once per such message, when every child has answered or timed out. Must not block.
-    fn partial(&self, partial: &Partial);
-}
-
 /// Learns which child takes and which delivers each message. Children are numbered as in [`Composite::children`]. No
 /// method may block.
-#[doc(hidden)]
 pub trait CopyWatcher: Send + Sync + 'static {
     /// Called once for each message, when every child has answered or timed out.
     fn stored(&self, id: &MessageId, acknowledged_by: ChildSet);
@@ -126,7 +102,7 @@ struct Inner<Q: Queue> {
     settings: Settings,
     common: TableContext,
     groups: Mutex<HashMap<String, Arc<Merge<ChildDelivery<Q>>>>>,
-    tables: Mutex<Vec<Weak<Table>>>,
+    tables: Mutex<Vec<Weak<InFlightTable>>>,
     /// Unset unless the owner has told what to expect.
     matching: OnceLock<Matching>,
     /// `None` if a child would lose a mark.
@@ -198,7 +174,6 @@ impl<Q: Queue> Composite<Q> {
                     strategy,
                     counters: Arc::new(Counters::default()),
                     health: Arc::new(Health::new(count, settings.retry_after)),
-                    partials: Arc::new(OnceLock::new()),
                     watcher: Arc::new(OnceLock::new()),
                 },
                 children: opened,
@@ -219,32 +194,23 @@ impl<Q: Queue> Composite<Q> {
         self.inner.children.iter().map(|(name, _)| name.as_str())
     }
 
-    /// Registers `to` for messages that only some children have. False: a receiver is already registered.
-    pub fn report_partials(&self, to: Arc<dyn Partials>) -> bool {
-        self.inner.common.partials.set(to).is_ok()
-    }
-
     /// Registers `watcher`, unless one is registered. Call it before the queue has clients.
-    #[doc(hidden)]
     pub fn watch_copies(&self, watcher: Arc<dyn CopyWatcher>) {
         self.inner.common.watcher.get_or_init(|| watcher);
     }
 
     /// Says that most messages are delivered by only one child, and that those with copies have a [`Mark`]. Call it
     /// before the queue has clients.
-    #[doc(hidden)]
     pub fn expect_single_copies(&self) {
         self.inner.matching.get_or_init(|| Matching::Mark);
     }
 
     /// Says that no two messages have the same id, so that none needs a mark. Call it before the queue has clients.
-    #[doc(hidden)]
     pub fn expect_unique_ids(&self) {
         self.inner.matching.get_or_init(|| Matching::Id);
     }
 
     /// The queues of the children, in order.
-    #[doc(hidden)]
     pub fn child_queues(&self) -> impl Iterator<Item = &Q> {
         self.inner.children.iter().map(|(_, queue)| queue)
     }
@@ -267,7 +233,7 @@ impl<Q: Queue> Inner<Q> {
 
     /// `None` if messages get no mark.
     fn marks(&self) -> Option<&Arc<Marks>> {
-        self.marks.as_ref().filter(|_| self.matching() != Matching::Id)
+        if self.matching() == Matching::Id { None } else { self.marks.as_ref() }
     }
 
     fn merge(&self, group: &str) -> Arc<Merge<ChildDelivery<Q>>> {
@@ -278,13 +244,13 @@ impl<Q: Queue> Inner<Q> {
         Arc::clone(self.groups.lock().entry(group.to_owned()).or_insert_with(|| Arc::new(new())))
     }
 
-    fn register(&self, table: &Arc<Table>) {
+    fn register(&self, table: &Arc<InFlightTable>) {
         let mut tables = self.tables.lock();
         tables.retain(|table| table.strong_count() > 0);
         tables.push(Arc::downgrade(table));
     }
 
-    fn tables(&self) -> Vec<Arc<Table>> {
+    fn tables(&self) -> Vec<Arc<InFlightTable>> {
         self.tables.lock().iter().filter_map(Weak::upgrade).collect()
     }
 

@@ -41,7 +41,6 @@ macro_rules! configurations {
             }
 
             /// The keys in the settings of a single backend. Empty for another name.
-            #[doc(hidden)]
             pub fn keys(backend: &str) -> Vec<&'static str> {
                 if backend == <Memory<Message> as Client>::NAME {
                     return keys_of::<Memory<Message>>();
@@ -76,7 +75,6 @@ macro_rules! configurations {
             }
 
             /// See [`Client::distinguish`].
-            #[doc(hidden)]
             pub fn distinguish(&mut self, client: &str) {
                 match self {
                     Self::Memory(config) => Memory::<Message>::distinguish(config, client),
@@ -208,7 +206,6 @@ impl QueueConfig {
     }
 
     /// See [`Client::changed_defaults`].
-    #[doc(hidden)]
     pub fn changed_defaults(&self) -> Vec<String> {
         match self {
             Self::Composite(config) => config.children.iter().flat_map(Self::changed_defaults).collect(),

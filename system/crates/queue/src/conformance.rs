@@ -90,10 +90,6 @@ pub struct Requirements {
     pub capacity: Option<usize>,
 }
 
-/// Deprecated name of [`Requirements`].
-#[deprecated(note = "renamed to `Requirements`")]
-pub type Wanted = Requirements;
-
 /// What a backend supports. A case that needs a missing capability is reported as skipped.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {

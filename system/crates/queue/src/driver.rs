@@ -18,8 +18,8 @@
 //! carry only its own types, set `stamp = "header"` in the profile's `[workload]`. The driver must then pass
 //! `Message::headers` on, both when it sends and when it receives.
 //!
-//! The feature `conformance` of `queuebench-queue` adds the test suite that the built-in backends pass. The module
-//! `conformance` explains how to run it on yours.
+//! The feature `conformance` adds the test suite that the built-in backends pass. The module `conformance` explains how
+//! to run it on yours.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -124,12 +124,6 @@ pub trait Driver: Sized + Send + Sync + 'static {
         Abilities::default()
     }
 
-    /// See [`Client::changed_defaults`].
-    #[doc(hidden)]
-    fn changed_defaults(_config: &Self::Config) -> Vec<String> {
-        Vec::new()
-    }
-
     /// Creates the queue at the server.
     fn open(config: Self::Config) -> impl Future<Output = DriverResult<Self>> + Send;
 
@@ -149,12 +143,6 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// How long a message may wait for its outcome, which is unknown after that. The default is 30 s.
     fn outcome_timeout(&self) -> Duration {
         TIME_LIMIT
-    }
-
-    /// A failure of the client itself, after which no figure is the server's.
-    #[doc(hidden)]
-    fn fatal_error() -> Option<String> {
-        None
     }
 
     /// The guarantees of this queue. The run checks exactly these.
@@ -186,12 +174,6 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Tells the server that a message is processed.
     fn ack(receipt: Self::Receipt) -> impl Future<Output = DriverResult<()>> + Send;
 
-    /// See [`Delivery::partition`](crate::Delivery::partition).
-    #[doc(hidden)]
-    fn partition(_receipt: &Self::Receipt) -> Option<u32> {
-        None
-    }
-
     /// Asks the server to deliver a message again after `delay`. By default the server waits for its own timeout.
     fn nack(_receipt: Self::Receipt, _delay: Duration) -> impl Future<Output = DriverResult<()>> + Send {
         async { Ok(()) }
@@ -213,18 +195,6 @@ pub trait Driver: Sized + Send + Sync + 'static {
         async { self.depth().await.map_err(DepthError::decode) }
     }
 
-    /// See [`Queue::bounds`].
-    #[doc(hidden)]
-    fn bounds(&self) -> Vec<Bound> {
-        Vec::new()
-    }
-
-    /// See [`Queue::assignments_at_server`].
-    #[doc(hidden)]
-    fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<crate::Assignment>> + Send {
-        async { Vec::new() }
-    }
-
     /// See [`Queue::effective_settings`].
     fn effective_settings(
         &self,
@@ -235,6 +205,38 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// See [`Queue::remove`].
     fn remove(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
         async { Ok(()) }
+    }
+
+    // The remaining methods serve the stock clients of the built-in backends. They are no part of the users' API.
+
+    /// See [`Client::changed_defaults`].
+    #[doc(hidden)]
+    fn changed_defaults(_config: &Self::Config) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// A failure of the client itself, after which no figure is the server's.
+    #[doc(hidden)]
+    fn fatal_error() -> Option<String> {
+        None
+    }
+
+    /// See [`Delivery::partition`](crate::Delivery::partition).
+    #[doc(hidden)]
+    fn partition(_receipt: &Self::Receipt) -> Option<u32> {
+        None
+    }
+
+    /// See [`Queue::bounds`].
+    #[doc(hidden)]
+    fn bounds(&self) -> Vec<Bound> {
+        Vec::new()
+    }
+
+    /// See [`Queue::assignments_at_server`].
+    #[doc(hidden)]
+    fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<crate::Assignment>> + Send {
+        async { Vec::new() }
     }
 }
 
@@ -256,13 +258,20 @@ impl<D: Driver> Debug for Driven<D> {
     }
 }
 
+/// Gives a call of the driver the time limit.
+async fn limited<T>(call: impl Future<Output = DriverResult<T>>) -> DriverResult<T> {
+    match timeout(TIME_LIMIT, call).await {
+        Ok(result) => result,
+        Err(_) => Err(format!("no answer within {TIME_LIMIT:?}").into()),
+    }
+}
+
+/// [`limited`], with a [`QueueError`]: the driver's own, if it returned one.
 async fn in_time<T>(
     backend: &'static str,
-    step: impl Future<Output = DriverResult<T>>,
+    call: impl Future<Output = DriverResult<T>>,
 ) -> Result<T, QueueError> {
-    let result = timeout(TIME_LIMIT, step).await;
-    let result = result.unwrap_or_else(|_| Err(format!("no answer within {TIME_LIMIT:?}").into()));
-    result.map_err(|error| match error.downcast::<QueueError>() {
+    limited(call).await.map_err(|error| match error.downcast::<QueueError>() {
         Ok(error) => *error,
         Err(error) => QueueError::Failed { backend, reason: error.to_string() },
     })

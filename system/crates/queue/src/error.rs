@@ -39,14 +39,12 @@ pub enum PublishError {
 
 impl PublishError {
     /// Whether a later message may be accepted: the queue is full, or a composite waits for a child that is down.
-    #[doc(hidden)]
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Full | Self::Client { backend: crate::composite::BACKEND, .. })
     }
 }
 
 /// What [`Publisher::check_size`](crate::Publisher::check_size) finds over a limit. All figures are bytes.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oversize {
     /// The message, as its backend counts it.
@@ -150,7 +148,7 @@ pub enum QueueError {
     },
 }
 
-/// How the reason of [`QueueError::gone`] begins. The released enum can get no variant for it.
+/// How the reason of [`QueueError::gone`] begins. Users match on the variants, so there is none for it.
 const GONE: &str = "the queue is gone: ";
 
 impl QueueError {
@@ -215,7 +213,6 @@ pub(crate) fn close_result(backend: &'static str, outstanding: u64) -> Result<()
 
 /// Formats an error and its causes in one line. The outermost error alone often says nothing ("error in the hyper legacy
 /// client"). Many errors quote their cause, which then appears once.
-#[doc(hidden)]
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut line = error.to_string();
     for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
@@ -243,12 +240,12 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_is_gone_keeps_its_released_error() {
+    fn a_queue_that_is_gone_has_the_same_words_in_both_errors() {
         let typed = DepthError::gone("nats", &"stream not found");
-        let released = QueueError::from(typed.clone());
-        assert_eq!(released.as_gone(), Some("stream not found"));
-        assert_eq!(released.to_string(), typed.to_string());
-        assert_eq!(DepthError::decode(released), typed);
+        let general = QueueError::from(typed.clone());
+        assert_eq!(general.as_gone(), Some("stream not found"));
+        assert_eq!(general.to_string(), typed.to_string());
+        assert_eq!(DepthError::decode(general), typed);
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub(crate) struct Existing {
 }
 
 impl Findings {
-    pub(crate) fn of(backend: &'static str) -> Self {
+    pub(crate) fn for_backend(backend: &'static str) -> Self {
         Self { backend, dropping_policies: Some(Vec::new()), ..Self::default() }
     }
 

@@ -55,7 +55,6 @@ mod spread;
 mod stats;
 mod stock;
 mod subscriber;
-#[doc(hidden)]
 pub mod token;
 mod topic_limit;
 mod tracker;

@@ -1,5 +1,9 @@
 //! One set of async traits for message queues, and backends that implement it.
 //!
+//! This crate is internal, and any release may change it. Users get a part of it as `queuebench::queue` and
+//! `queuebench_system::queue`. On those traits and types, `#[doc(hidden)]` marks the members that only the built-in backends
+//! and the harness use, and that are therefore internal too.
+//!
 //! The in-memory queue and the composite of several queues are always built. The Cargo features `nats`, `kafka`,
 //! `rabbitmq`, `redis` and `postgres` each add a backend; none is on by default. [`QueueConfig`] opens any of them.
 //!
@@ -62,8 +66,10 @@ macro_rules! with_clients {
 }
 
 mod abilities;
+#[allow(missing_docs, reason = "internal")]
 pub mod address;
 pub mod any;
+#[allow(missing_docs, reason = "internal")]
 mod bound;
 pub mod client;
 mod client_errors;
@@ -72,6 +78,7 @@ mod config;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod connections;
+#[allow(missing_docs, reason = "internal")]
 mod count;
 mod counters;
 #[cfg(feature = "wire")]
@@ -79,9 +86,8 @@ mod counters;
 mod delivery;
 pub mod driver;
 mod error;
-#[doc(hidden)]
 pub mod fields;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 #[allow(
     dead_code,
     unused_variables,
@@ -93,7 +99,7 @@ pub mod guest;
 pub mod kafka;
 pub mod memory;
 pub mod message;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 pub mod names;
 #[cfg(feature = "nats")]
 pub mod nats;
@@ -107,7 +113,7 @@ pub mod rabbitmq;
 #[cfg(feature = "redis")]
 pub mod redis;
 mod secret;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 #[allow(dead_code, unused_variables, reason = "each backend uses its part, and a build may have none")]
 pub mod service;
 mod slot_pool;
@@ -116,11 +122,8 @@ mod statistics;
 #[allow(dead_code, reason = "each backend uses its part")]
 mod wire;
 
-#[doc(hidden)]
-pub use abilities::Footprint;
-pub use abilities::{Abilities, Limit};
+pub use abilities::{Abilities, Footprint, Limit};
 pub use any::{AnyQueue, SingleQueue};
-#[doc(hidden)]
 pub use bound::{Amount, Bound, Holder};
 pub use client::{Client, ClientKind, Credentials};
 pub use client_errors::ClientErrors;
@@ -128,9 +131,7 @@ pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
 pub use count::Count;
 pub use driver::Options;
-#[doc(hidden)]
-pub use error::Oversize;
-pub use error::{AckError, DepthError, PublishError, QueueError, SubscribeError, with_causes};
+pub use error::{AckError, DepthError, Oversize, PublishError, QueueError, SubscribeError, with_causes};
 pub use memory::{Memory, MemoryConfig};
 pub use outbox::OutboxPublisher;
 pub use outcome::{Outcome, RejectReason, Submitted, Token, UnknownReason};
@@ -424,7 +425,9 @@ pub trait Delivery: Send + 'static {
         async {
             let mut failed = 0;
             for delivery in deliveries.drain(..) {
-                failed += usize::from(delivery.ack().await.is_err());
+                if delivery.ack().await.is_err() {
+                    failed += 1;
+                }
             }
             failed
         }
@@ -491,7 +494,9 @@ pub trait Completions: Send + Sync + 'static {
 
     /// Takes the outcomes that one response of the server brought. An implementation must exhaust `outcomes`.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
-        outcomes.for_each(|(token, outcome)| self.complete(token, outcome));
+        for (token, outcome) in outcomes {
+            self.complete(token, outcome);
+        }
     }
 }
 

@@ -151,12 +151,6 @@ impl<T: Clone> Memory<T> {
         }
         MemorySubscriber::open(Arc::clone(&self.shared), options).ok_or(QueueError::Closed(BACKEND))
     }
-
-    /// Removes a group and its backlog, which frees its capacity. Returns false and does nothing if the group does not
-    /// exist, has subscribers or unacknowledged deliveries, or is the only group.
-    pub fn forget_group(&self, name: &str) -> bool {
-        self.shared.forget_group(name)
-    }
 }
 
 impl Queue for Memory<Message> {

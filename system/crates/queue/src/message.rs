@@ -98,7 +98,6 @@ impl std::fmt::Display for MessageId {
 pub type Headers = Vec<(Bytes, Bytes)>;
 
 /// Whether backends with headers carry this header value unchanged.
-#[doc(hidden)]
 pub fn fits_a_header(value: &[u8]) -> bool {
     // The NATS client trims Unicode white space.
     std::str::from_utf8(value).is_ok_and(|text| text.trim().len() == text.len())

@@ -327,7 +327,7 @@ impl Queue for Nats {
                 .subscribe(inbox_subject.clone())
                 .await
                 .map_err(|error| failed(format!("listening for messages: {}", with_causes(&error))))?;
-            let limits = PullLimits::of(&consumer, client.max_payload());
+            let limits = PullLimits::from_consumer(&consumer, client.max_payload());
             let elected = elections::follow(&client, &inner.config, &group, &gone);
             // The server delivers at most `max_ack_pending` unacknowledged messages.
             let most = match usize::try_from(consumer.max_ack_pending) {

@@ -62,14 +62,12 @@ mod wakeups;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
-#[doc(hidden)]
 pub use address::read_address;
 pub use config::{PostgresAck, PostgresConfig};
-#[doc(hidden)]
 pub use pgmq::install_pgmq;
 
 use crate::connections::Connections;
-use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
+use crate::delivery::{DeliveryContext, PrefetchSubscriber};
 use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
@@ -115,7 +113,6 @@ pub async fn inspect(config: &PostgresConfig) -> Result<BTreeMap<String, String>
 }
 
 /// The server's values of those of `names` that it knows. `SHOW` would also echo any unknown name with a dot.
-#[doc(hidden)]
 pub async fn read_settings(
     config: &PostgresConfig,
     names: &[&str],
@@ -132,8 +129,6 @@ pub async fn read_settings(
 
 /// Receives from a table.
 pub type PostgresSubscriber = PrefetchSubscriber<i64>;
-/// A delivered message. If it is dropped without an ack or nack, it is redelivered at once.
-pub type PostgresDelivery = TrackedDelivery<i64>;
 
 /// A table for each group, and our connections to their server.
 #[derive(Debug)]

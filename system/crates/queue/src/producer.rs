@@ -88,7 +88,6 @@ impl<P: Publisher> Producer<P> {
     }
 
     /// As [`Publisher::check_size`].
-    #[doc(hidden)]
     pub fn check_size(&self, message: &Message) -> Result<(), crate::Oversize> {
         self.publisher.check_size(message)
     }

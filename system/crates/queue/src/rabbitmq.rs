@@ -46,7 +46,6 @@ mod stock;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
-#[doc(hidden)]
 pub use address::read_address;
 pub use config::{RabbitmqConfig, RabbitmqKind};
 pub use queue_kind::DeliveryLimit;
@@ -79,7 +78,6 @@ struct Queues {
 }
 
 /// The name of a server that is not RabbitMQ, such as LavinMQ, from the properties that [`inspect`] returns.
-#[doc(hidden)]
 pub fn other_product(properties: &BTreeMap<String, String>) -> Option<&str> {
     properties.get("product").map(String::as_str).filter(|product| !product.contains("RabbitMQ"))
 }

@@ -50,11 +50,9 @@ mod subscriber;
 
 pub use super::secret::Secret;
 pub use super::wire::Tls;
-#[doc(hidden)]
 pub use address::read_address;
 pub use config::RedisConfig;
 pub use control::inspect;
-#[doc(hidden)]
 pub use control::{other_product, read_info, read_settings};
 pub use subscriber::RedisSubscriber;
 

@@ -46,7 +46,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    pub(crate) const fn of(destination: &'static str) -> Self {
+    pub(crate) const fn for_destination(destination: &'static str) -> Self {
         Self {
             destination,
             has_keys: false,
@@ -317,7 +317,7 @@ pub(crate) trait Broker: Client {
 
     /// Finds what forbids a run, how it would harm others, and what the user should hear before it begins.
     fn examine_service<'a>(_: &'a Self::Config, _: Observed<'a>) -> Opening<'a, Findings> {
-        Box::pin(async { Ok(Findings::of(Self::NAME)) })
+        Box::pin(async { Ok(Findings::for_backend(Self::NAME)) })
     }
 
     /// A queue that only publishes.

@@ -64,7 +64,6 @@ pub struct Storage {
 }
 
 /// How a consumer group divides a topic's partitions.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
     pub partitions: usize,

@@ -104,7 +104,6 @@ impl Tls {
     ///
     /// # Errors
     /// When a file cannot be used.
-    #[doc(hidden)]
     pub fn connector(&self) -> io::Result<TlsConnector> {
         Ok(Arc::new(self.client(Verify::Host)?).into())
     }

@@ -6,10 +6,7 @@
 pub mod logging;
 pub mod metrics;
 pub mod process;
-#[doc(hidden)]
 pub mod redact;
-#[doc(hidden)]
 pub mod requests;
-#[doc(hidden)]
 pub mod throttle;
 pub mod trace_context;

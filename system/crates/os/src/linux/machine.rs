@@ -16,7 +16,7 @@ pub fn describe() -> Description {
     let cpu = CpuInfo::current().ok();
     let governor = fs::read_to_string("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
     Description {
-        cpu_name: cpu.as_ref().and_then(cpu_name::of),
+        cpu_name: cpu.as_ref().and_then(cpu_name::from_cpu_info),
         system: os_release(),
         virtualization: cpu.as_ref().and_then(virtualization),
         cpu_governor: governor.ok().map(|name| name.trim().to_owned()),

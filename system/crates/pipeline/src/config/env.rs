@@ -56,7 +56,7 @@ impl Env {
     }
 
     /// An environment with exactly these variables.
-    pub fn of(variables: &[(&str, &str)]) -> Self {
+    pub fn from_pairs(variables: &[(&str, &str)]) -> Self {
         let owned = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Self { variables: owned.collect(), ..Self::default() }
     }

@@ -78,7 +78,7 @@ impl Default for GrpcConfig {
 }
 
 impl ProgramSettings for GrpcConfig {
-    fn of(settings: Settings) -> Self {
+    fn from_settings(settings: Settings) -> Self {
         settings.grpc
     }
 

@@ -97,7 +97,7 @@ mod tests {
     fn security_settings_are_applied_or_refused_by_name() {
         let of = |variables: &[(&str, &str)]| {
             let mut access = KafkaAccess::default();
-            access.apply(&Env::of(variables));
+            access.apply(&Env::from_pairs(variables));
             access.wanted().map_err(|error| error.to_string())
         };
         let login = [("KAFKA_SASL_USERNAME", "bench"), ("KAFKA_SASL_PASSWORD", "hunter2")];

@@ -114,7 +114,7 @@ impl Default for ProcessorConfig {
 }
 
 impl ProgramSettings for ProcessorConfig {
-    fn of(settings: Settings) -> Self {
+    fn from_settings(settings: Settings) -> Self {
         settings.processor
     }
 

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn every_variable_of_the_interface_is_honoured() {
-    let env = Env::of(&[
+    let env = Env::from_pairs(&[
         ("API_PORT", "1001"),
         ("INGEST_PORT", "1002"),
         ("PROCESSOR_PORT", "1003"),
@@ -39,7 +39,7 @@ fn every_variable_of_the_interface_is_honoured() {
 
 #[test]
 fn empty_and_non_integer_variables_leave_the_defaults() {
-    let env = Env::of(&[
+    let env = Env::from_pairs(&[
         ("API_PORT", ""),
         ("INGEST_PORT", "eighty"),
         ("PROCESSOR_WORKERS", "4.5"),
@@ -55,7 +55,7 @@ fn empty_and_non_integer_variables_leave_the_defaults() {
 #[test]
 fn no_workers_and_negative_workers_are_refused() {
     for workers in ["0", "-1"] {
-        let error = Settings::load(None, &Env::of(&[("PROCESSOR_WORKERS", workers)])).unwrap_err();
+        let error = Settings::load(None, &Env::from_pairs(&[("PROCESSOR_WORKERS", workers)])).unwrap_err();
         assert_eq!(error.to_string(), format!("PROCESSOR_WORKERS is {workers}: a number from 1 to 1024"));
     }
 }
@@ -69,7 +69,7 @@ fn integers_out_of_range_are_refused_by_name() {
         ("MAX_BODY_BYTES", "-1", "a non-negative number that is not too large"),
         ("PROCESSOR_WORKERS", "99999999999999999999", "a non-negative number that is not too large"),
     ] {
-        let error = Settings::load(None, &Env::of(&[(name, value)])).unwrap_err();
+        let error = Settings::load(None, &Env::from_pairs(&[(name, value)])).unwrap_err();
         assert_eq!(error.to_string(), format!("{name} is {value}: {wanted}"));
     }
 }
@@ -77,18 +77,19 @@ fn integers_out_of_range_are_refused_by_name() {
 #[test]
 fn a_mistyped_limit_or_host_is_refused_by_name() {
     for name in ["RATE_LIMIT_PER_S", "RATE_LIMIT_CLIENT_PER_S", "RATE_LIMIT_BURST_S"] {
-        let error = Settings::load(None, &Env::of(&[(name, "1OO")])).unwrap_err().to_string();
+        let error = Settings::load(None, &Env::from_pairs(&[(name, "1OO")])).unwrap_err().to_string();
         assert_eq!(error, format!("{name} is 1OO: a number from 0 (no limit) to 1e9"));
     }
-    let error = Settings::load(None, &Env::of(&[("BIND_HOST", "127.0.0.1:80")])).unwrap_err().to_string();
+    let error =
+        Settings::load(None, &Env::from_pairs(&[("BIND_HOST", "127.0.0.1:80")])).unwrap_err().to_string();
     assert!(error.starts_with("BIND_HOST is 127.0.0.1:80: an address"), "{error}");
-    let settings = Settings::load(None, &Env::of(&[("BIND_HOST", "localhost")])).unwrap();
+    let settings = Settings::load(None, &Env::from_pairs(&[("BIND_HOST", "localhost")])).unwrap();
     assert!(settings.processor.server.host.is_loopback(), "{}", settings.processor.server.host);
 }
 
 #[test]
 fn a_program_ignores_the_variables_of_other_programs() {
-    let env = Env::of(&[("PROCESSOR_WORKERS", "0"), ("GRPC_ADDR", "here"), ("API_PORT", "7")]);
+    let env = Env::from_pairs(&[("PROCESSOR_WORKERS", "0"), ("GRPC_ADDR", "here"), ("API_PORT", "7")]);
     assert_eq!(Settings::load_part::<GatewayConfig>(None, &env).unwrap().server.port, 7);
     assert!(Settings::load_part::<IngestConfig>(None, &env).is_ok());
     assert!(Settings::load_part::<ProcessorConfig>(None, &env).is_err());
@@ -100,7 +101,7 @@ fn the_environment_overrides_the_file_and_unknown_keys_are_named() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("pipeline.toml");
     std::fs::write(&path, "[gateway]\nrate_limit_total_per_s = 5.0\n[gateway.server]\nport = 1\n").unwrap();
-    let settings = Settings::load(Some(&path), &Env::of(&[("API_PORT", "2")])).unwrap();
+    let settings = Settings::load(Some(&path), &Env::from_pairs(&[("API_PORT", "2")])).unwrap();
     assert_eq!(settings.gateway.server.port, 2);
     assert!((settings.gateway.rate_limit_total_per_s - 5.0).abs() < f64::EPSILON);
 
@@ -114,7 +115,7 @@ fn a_certificate_from_the_environment_keeps_the_tls_port_of_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("pipeline.toml");
     std::fs::write(&path, "[gateway.tls]\nport = 9443\ncertificates = 'old'\nkey = 'old'\n").unwrap();
-    let env = Env::of(&[("API_TLS_CERT", "new"), ("API_TLS_KEY", "new")]);
+    let env = Env::from_pairs(&[("API_TLS_CERT", "new"), ("API_TLS_KEY", "new")]);
     let tls = Settings::load(Some(&path), &env).unwrap().gateway.tls.unwrap();
     assert_eq!((tls.port, tls.key), (9443, "new".into()));
 }
@@ -130,7 +131,7 @@ fn deadlines_grow_from_the_inside_out() {
 
 #[test]
 fn ignored_values_are_reported_with_their_fallback() {
-    let env = Env::of(&[
+    let env = Env::from_pairs(&[
         ("API_PORT", "2208O"),
         ("QUEUE_SIZE", "10k"),
         ("VALIDATE_MESSAGES", "ja"),
@@ -167,7 +168,7 @@ fn file_errors_give_the_position_but_not_the_content() {
 
 #[test]
 fn debug_output_hides_secrets() {
-    let env = Env::of(&[("NATS_URL", "nats://me:hunter2@n:3"), ("KAFKA_SASL_PASSWORD", "hunter2")]);
+    let env = Env::from_pairs(&[("NATS_URL", "nats://me:hunter2@n:3"), ("KAFKA_SASL_PASSWORD", "hunter2")]);
     let mut settings = Settings::default();
     settings.gateway.bearer_token = Some("hunter2".to_owned());
     settings.grpc.bearer_token = Some("hunter2".to_owned());

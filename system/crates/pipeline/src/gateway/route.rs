@@ -16,7 +16,7 @@ pub(super) enum Route {
 pub(super) const API_INGEST: &str = "/api/ingest";
 
 impl Route {
-    pub(super) fn of(path: &str) -> Self {
+    pub(super) fn from_path(path: &str) -> Self {
         match path {
             "/ingest" => Self::Ingest { path: "/ingest" },
             "/api/v1/ingest" => Self::Ingest { path: "/api/v1/ingest" },

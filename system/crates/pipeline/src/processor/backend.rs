@@ -1,22 +1,16 @@
-//! Opens the configured queue and a dead-letter queue of the same kind. Each kind has a file with the names and limits
+//! Plans the configured queue and a dead-letter queue of the same kind. Each kind has a file with the names and limits
 //! that existing deployments use, and an entry in [`KINDS`].
 //!
 //! All names are checked before connecting. A composite of one provider is that provider. Only the durable providers of
 //! a composite store dead letters; a memory queue does not.
 
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::LazyLock;
 
-use futures_util::future::BoxFuture;
-
-use super::dead_letters::DeadLetterQueue;
-use super::partials::PartialLogger;
+use super::StartError;
 use super::supervised::{Plan, Replace};
-use super::{Parts, Prefix, StartError};
 use crate::config::{ConfigError, ProcessorConfig};
 use queuebench_queue::composite::Strategy;
-use queuebench_queue::message::Message;
-use queuebench_queue::{AnyQueue, CompositeConfig, Producer, Queue, QueueConfig};
+use queuebench_queue::{CompositeConfig, QueueConfig};
 
 #[cfg(feature = "kafka")]
 mod kafka;
@@ -51,8 +45,6 @@ const KINDS: &[(&str, Option<Kind>)] = &[
 
 /// Most dead letters in flight to their queue.
 pub(super) const DEAD_IN_FLIGHT: usize = 256;
-/// How long a queue may take to close when another one could not be opened.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What this build can open.
 static QUEUE_TYPES: LazyLock<String> = LazyLock::new(|| with_kinds(" or composite"));
@@ -83,15 +75,16 @@ pub(super) fn plans(config: &ProcessorConfig) -> Result<Plans, StartError> {
         _ => Strategy::FailFast,
     };
     // An ephemeral processor needs no durable dead-letter queue.
-    let dead_letters = dead_letters.filter(|_| !config.ephemeral);
-    let dead_letters = dead_letters.map(|queue| plans_of(config, queue, " dead letters")).unwrap_or_default();
+    let dead_letters = match dead_letters {
+        Some(queue) if !config.ephemeral => plans_of(config, queue, " dead letters"),
+        _ => Vec::new(),
+    };
     Ok(Plans { messages: plans_of(config, messages, ""), dead_letters, strategy })
 }
 
 /// A plan for `queue`, or for each of its children. Brokers come first, because an owner in memory would lose its messages
 /// with its processor.
 fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str) -> Vec<Plan> {
-    let is_memory = |queue: &QueueConfig| matches!(queue, QueueConfig::Memory(_));
     let mut children = match queue {
         QueueConfig::Composite(composite) => composite.children,
         single => vec![single],
@@ -102,7 +95,10 @@ fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str) -> Vec<P
         let backend = child.backend();
         let before = plans.iter().filter(|plan| plan.config.backend() == backend).count();
         // A broker that is listed twice is one queue.
-        let Some(kind) = kind(backend).filter(|_| before == 0 || is_memory(&child)) else { continue };
+        if before > 0 && !is_memory(&child) {
+            continue;
+        }
+        let Some(kind) = kind(backend) else { continue };
         let name =
             if before == 0 { format!("{backend}{suffix}") } else { format!("{backend}-{}", before + 1) };
         plans.push(Plan {
@@ -117,46 +113,8 @@ fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str) -> Vec<P
     plans
 }
 
-/// Opens what `config` names, without supervision.
-pub(super) async fn open(config: &ProcessorConfig) -> Result<Parts<AnyQueue, Prefix>, StartError> {
-    let Queues { messages, dead_letters } = queues(config)?;
-    let queue = messages.open().await?;
-    if let AnyQueue::Composite(composite) = &queue {
-        let children = composite.children().map(str::to_owned).collect();
-        composite.report_partials(Arc::new(PartialLogger::new(children)));
-    }
-    // An ephemeral processor needs no durable dead-letter queue.
-    let Some(dead_letters) = dead_letters.filter(|_| !config.ephemeral) else {
-        return Ok(Parts::over(queue));
-    };
-    match DeadLetterProducer::open(dead_letters).await {
-        Ok(dead) => Ok(Parts { dead_letters: Some(Arc::new(dead)), ..Parts::over(queue) }),
-        Err(error) => {
-            if let Err(close) = queue.close(CLOSE_TIMEOUT).await {
-                tracing::warn!(error = %close, "cannot close the queue after the dead-letter queue failed to open");
-            }
-            Err(error.into())
-        }
-    }
-}
-
-/// A dead-letter producer that keeps its queue open.
-struct DeadLetterProducer {
-    producer: Producer<<AnyQueue as Queue>::Publisher>,
-    _queue: AnyQueue,
-}
-
-impl DeadLetterProducer {
-    async fn open(config: QueueConfig) -> Result<Self, queuebench_queue::QueueError> {
-        let queue = config.open().await?;
-        Ok(Self { producer: Producer::open(&queue, DEAD_IN_FLIGHT).await?, _queue: queue })
-    }
-}
-
-impl DeadLetterQueue for DeadLetterProducer {
-    fn put(&self, letter: Message) -> BoxFuture<'_, Result<(), String>> {
-        self.producer.put(letter)
-    }
+fn is_memory(queue: &QueueConfig) -> bool {
+    matches!(queue, QueueConfig::Memory(_))
 }
 
 /// Derives the settings of both queues without connecting.
@@ -294,7 +252,7 @@ mod tests {
     fn kafka_credentials_reach_the_client() {
         let env =
             [("QUEUE_TYPE", "kafka"), ("KAFKA_SASL_USERNAME", "bench"), ("KAFKA_SASL_PASSWORD", "hunter2")];
-        let settings = crate::config::Settings::load(None, &crate::config::Env::of(&env)).unwrap();
+        let settings = crate::config::Settings::load(None, &crate::config::Env::from_pairs(&env)).unwrap();
         let queues = queues(&settings.processor).unwrap();
         assert!(!format!("{queues:?}{settings:?}").contains("hunter2"));
         for queue in [queues.messages, queues.dead_letters.unwrap()] {

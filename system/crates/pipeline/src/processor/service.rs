@@ -322,7 +322,7 @@ impl<Q: Queue> HttpApi for Inner<Q> {
                 ("/dead-letters", respond::json(StatusCode::OK, self.pool.dead_letters.listing()))
             }
             stream::PATH => {
-                let limits = StreamLimits::of(&self.config.server, self.max_message_bytes());
+                let limits = StreamLimits::from_server(&self.config.server, self.max_message_bytes());
                 (stream::PATH, stream::server::upgrade(request, Arc::clone(&self), limits, &self.lifecycle))
             }
             feed::PATH => match &self.feed {

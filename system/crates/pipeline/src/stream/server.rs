@@ -76,7 +76,7 @@ pub(crate) struct StreamLimits {
 
 impl StreamLimits {
     /// The timeouts of `server`, with a separate body size limit.
-    pub(crate) fn of(server: &ServerConfig, max_body_bytes: usize) -> Self {
+    pub(crate) fn from_server(server: &ServerConfig, max_body_bytes: usize) -> Self {
         Self {
             max_body_bytes,
             body_timeout: server.body_timeout(),

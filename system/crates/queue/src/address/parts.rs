@@ -16,7 +16,6 @@ const IN_PLACE: &AsciiSet = &IN_VALUE.add(b'/');
 const HIDDEN: &str = "***";
 
 /// All parts are decoded. `Display` gives `hosts/path?parameters`, without scheme, log-in and secrets.
-#[doc(hidden)]
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Address {
     pub scheme: String,
@@ -28,7 +27,6 @@ pub struct Address {
     pub parameters: BTreeMap<String, String>,
 }
 
-#[doc(hidden)]
 impl Address {
     /// Reads a URL, a list of them, or libpq's `key=value` pairs. The error quotes nothing, since any part may be secret.
     pub fn read(text: &str) -> Result<Self, String> {

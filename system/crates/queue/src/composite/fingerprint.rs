@@ -14,13 +14,13 @@ pub(super) struct Fingerprint([u64; 2]);
 pub(super) struct Fingerprints([RandomState; 2]);
 
 impl Fingerprints {
-    pub(super) fn of(&self, identity: impl Hash) -> Fingerprint {
+    pub(super) fn by_identity(&self, identity: impl Hash) -> Fingerprint {
         Fingerprint(self.0.each_ref().map(|key| key.hash_one(&identity)))
     }
 
     /// Of a message's id and payload. A payload may be long, so it is hashed only once.
     pub(super) fn of_content(&self, message: &Message) -> Fingerprint {
-        self.of((message.id.as_bytes(), self.0[0].hash_one(&message.payload)))
+        self.by_identity((message.id.as_bytes(), self.0[0].hash_one(&message.payload)))
     }
 }
 

@@ -110,8 +110,8 @@ impl<D> Merge<D> {
             return None;
         }
         match (self.matching, marks::read(message)) {
-            (Matching::Id, _) => Some(self.fingerprints.of(message.id.as_bytes())),
-            (_, Some(mark)) => Some(self.fingerprints.of(mark)),
+            (Matching::Id, _) => Some(self.fingerprints.by_identity(message.id.as_bytes())),
+            (_, Some(mark)) => Some(self.fingerprints.by_identity(mark)),
             (Matching::MarkOrContent, None) => Some(self.fingerprints.of_content(message)),
             (Matching::Mark, None) => None,
         }

@@ -11,8 +11,8 @@ use futures_util::future::{join, join_all, join3, select};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::in_flight::InFlightTable;
 use super::strategy::{ChildSet, Strategy};
-use super::table::Table;
 use super::{BACKEND, Inner};
 use crate::connections::{boxed_task, every};
 use crate::message::{Message, MessageId};
@@ -32,7 +32,7 @@ pub struct CompositePublisher<Q: Queue>(Arc<Core<Q>>);
 struct Core<Q: Queue> {
     inner: Arc<Inner<Q>>,
     children: Vec<Q::Publisher>,
-    table: Arc<Table>,
+    table: Arc<InFlightTable>,
     /// Provides the timers, because a thread without a runtime may publish.
     runtime: Handle,
 }
@@ -51,7 +51,7 @@ impl<Q: Queue> fmt::Debug for CompositePublisher<Q> {
 
 /// Passes one child's outcomes to the table.
 struct ChildSink {
-    table: Arc<Table>,
+    table: Arc<InFlightTable>,
     child: usize,
 }
 
@@ -63,7 +63,7 @@ impl Completions for ChildSink {
 
 /// Frees a message's slot if its publish is cancelled.
 struct SlotGuard<'a> {
-    table: &'a Table,
+    table: &'a InFlightTable,
     slot: Option<Token>,
 }
 
@@ -80,7 +80,8 @@ impl<Q: Queue> CompositePublisher<Q> {
         inner: &Arc<Inner<Q>>,
         completions: Arc<dyn Completions>,
     ) -> Result<Self, QueueError> {
-        let table = Arc::new(Table::new(inner.settings.max_in_flight, inner.common.clone(), completions));
+        let table =
+            Arc::new(InFlightTable::new(inner.settings.max_in_flight, inner.common.clone(), completions));
         let opening = inner.children.iter().enumerate().map(|(child, (_, queue))| {
             queue.publisher(Arc::new(ChildSink { table: Arc::clone(&table), child }))
         });
@@ -262,7 +263,7 @@ fn ensure_id(message: &mut Message) {
 }
 
 /// Sweeps the table for timeouts until it is dropped or the queue is closed.
-async fn sweep(table: Weak<Table>, limit: u64, stop: CancellationToken) {
+async fn sweep(table: Weak<InFlightTable>, limit: u64, stop: CancellationToken) {
     let mut ticks = every(TICK);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let Some(table) = table.upgrade() else { return };

@@ -111,15 +111,15 @@ impl fmt::Debug for ChildSet {
 
 /// The children's outcomes for one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChildOutcomes {
+pub(super) struct ChildOutcomes {
     /// The children that have the message.
-    pub acknowledged: ChildSet,
+    pub(super) acknowledged: ChildSet,
     /// The children that certainly do not have it, including those skipped as down.
-    pub rejected: ChildSet,
+    pub(super) rejected: ChildSet,
     /// The children that may have it.
-    pub unknown: ChildSet,
+    pub(super) unknown: ChildSet,
     /// The children that have not answered yet.
-    pub pending: ChildSet,
+    pub(super) pending: ChildSet,
     /// The children that are marked down and get this message as a probe. The outcome does not wait for them once
     /// enough others have acknowledged.
     pub(super) probes: ChildSet,
@@ -170,7 +170,7 @@ impl ChildOutcomes {
     }
 
     /// Whether some children have the message and others do not, or may not.
-    pub fn is_partial(&self) -> bool {
+    pub(super) fn is_partial(&self) -> bool {
         !self.acknowledged.is_empty() && self.acknowledged.len() < self.children()
     }
 

@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::panics::{as_error, caught};
-use super::{Driver, TIME_LIMIT};
+use super::{Driver, DriverResult, TIME_LIMIT, limited};
+use crate::client_errors::ErrorLog;
 use crate::counters::Counters;
 use crate::outbox::Outbox;
 use crate::{Outcome, Token, UnknownReason};
+
+/// The outcome of a message whose client failed, panicked or was stopped.
+const CUT_OFF: Outcome = Outcome::Unknown(UnknownReason::Disconnected);
 
 /// Reports a message's outcome when dropped, so every message gets one even if the task is stopped.
 struct InFlight<'a> {
@@ -23,8 +27,13 @@ struct InFlight<'a> {
 }
 
 impl InFlight<'_> {
-    async fn settle(mut self, answer: impl Future<Output = Outcome>, limit: Duration) {
-        self.outcome = timeout(limit, answer).await.unwrap_or(Outcome::Unknown(UnknownReason::TimedOut));
+    /// Waits up to `limit` for the driver's `answer`, and reports it.
+    async fn settle(mut self, answer: impl Future<Output = Outcome>, limit: Duration, log: &ErrorLog) {
+        self.outcome = match timeout(limit, caught("send", log, answer)).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_panic)) => CUT_OFF,
+            Err(_) => Outcome::Unknown(UnknownReason::TimedOut),
+        };
     }
 }
 
@@ -34,6 +43,7 @@ impl Drop for InFlight<'_> {
     }
 }
 
+/// Sends one message after the other, while it waits for the outcomes of all that are sent.
 pub(super) async fn run<D: Driver>(
     driver: Arc<D>,
     mut producer: D::Producer,
@@ -44,44 +54,47 @@ pub(super) async fn run<D: Driver>(
     let log = &counters.errors;
     let Ok(limit) = caught("outcome_timeout", log, async { driver.outcome_timeout() }).await else { return };
     // The outbox bounds what is in this channel.
-    let (sent, mut to_settle) = mpsc::unbounded_channel();
-    let send = async {
+    let (sent, to_settle) = mpsc::unbounded_channel();
+    let sending = async {
+        // Moved in here, so that the channel closes when the sending ends.
         let sent = sent;
         let mut next = Vec::with_capacity(1);
         loop {
             outbox.arrived().await;
             outbox.take(1, &mut next);
             let Some((message, token)) = next.pop() else { break };
-            let in_flight =
-                InFlight { outbox: &outbox, token, outcome: Outcome::Unknown(UnknownReason::Disconnected) };
-            let sending = as_error("send", log, async { D::send(&mut producer, message).await });
-            let sending = timeout(TIME_LIMIT, sending).await;
-            let sending = sending.unwrap_or_else(|_| Err(format!("no answer within {TIME_LIMIT:?}").into()));
-            if let Ok(answer) = sending.map_err(|error| outbox.note_error(&error)) {
-                let answer = caught("send", log, answer)
-                    .map(|outcome| outcome.unwrap_or(Outcome::Unknown(UnknownReason::Disconnected)));
-                drop(sent.send(in_flight.settle(answer, limit)));
-                // Yield now and then. Otherwise a library that never waits would starve the reading of outcomes.
-                tokio::task::consume_budget().await;
-                continue;
+            let in_flight = InFlight { outbox: &outbox, token, outcome: CUT_OFF };
+            match limited(as_error("send", log, async { D::send(&mut producer, message).await })).await {
+                Ok(answer) => {
+                    drop(sent.send(in_flight.settle(answer, limit, log)));
+                    // Yield now and then. Otherwise a library that never waits would starve the reading of outcomes.
+                    tokio::task::consume_budget().await;
+                    continue;
+                }
+                Err(error) => outbox.note_error(&error),
             }
             drop(in_flight);
-            let connect = || as_error("producer", log, async { Box::pin(driver.producer()).await });
-            match outbox.reconnect(&stop, TIME_LIMIT, connect).await {
+            match outbox.reconnect(&stop, TIME_LIMIT, || open_producer(&*driver, log)).await {
                 Some(new) => producer = new,
                 None => break,
             }
         }
     };
-    let settle = async {
-        let mut pending = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                Some(answer) = to_settle.recv() => pending.push(answer),
-                Some(()) = pending.next() => {}
-                else => break,
-            }
+    stop.run_until_cancelled(async { tokio::join!(sending, await_all(to_settle)) }).await;
+}
+
+async fn open_producer<D: Driver>(driver: &D, log: &ErrorLog) -> DriverResult<D::Producer> {
+    as_error("producer", log, async { Box::pin(driver.producer()).await }).await
+}
+
+/// Drives all futures from the channel side by side, until it is closed and they have ended.
+async fn await_all<F: Future<Output = ()>>(mut futures: mpsc::UnboundedReceiver<F>) {
+    let mut pending = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            Some(future) = futures.recv() => pending.push(future),
+            Some(()) = pending.next() => {}
+            else => break,
         }
-    };
-    stop.run_until_cancelled(async { tokio::join!(send, settle) }).await;
+    }
 }

@@ -35,8 +35,9 @@ impl<D: Driver> DrivenSubscriber<D> {
         let Driven { driver, connections } = queue;
         let (into, prefetched) = mpsc::channel(options.prefetch.clamp(1, super::MAX_IN_FLIGHT));
         let (leaving, mut left) = oneshot::channel();
-        let (driver, stop, counters) =
-            (Arc::clone(driver), connections.stop.clone(), Arc::clone(&connections.counters));
+        let driver = Arc::clone(driver);
+        let stop = connections.stop.clone();
+        let counters = Arc::clone(&connections.counters);
         connections.spawn(async move {
             let mut consumer = Some(consumer);
             let prefetched = tokio::select! {
@@ -45,14 +46,14 @@ impl<D: Driver> DrivenSubscriber<D> {
                 () = stop.cancelled() => None,
                 () = receive(driver, &mut consumer, options, into, &counters.errors) => left.try_recv().ok(),
             };
-            let mut receipts: Vec<_> = prefetched.unwrap_or_default();
-            let leaving = async { consumer.map(D::leave).unwrap_or_default() };
-            receipts.extend(caught("leave", &counters.errors, leaving).await.unwrap_or_default());
-            // What cannot be returned comes again after the server's own timeout.
-            drop(timeout(LEAVING, give_back::<D>(receipts, &counters.errors)).await);
+            leave::<D>(consumer, prefetched.unwrap_or_default(), &counters.errors).await;
         });
-        let (counters, closed) = (Arc::clone(&connections.counters), connections.closed.clone());
-        Self { prefetched, counters, closed, leaving: Some(leaving) }
+        Self {
+            prefetched,
+            counters: Arc::clone(&connections.counters),
+            closed: connections.closed.clone(),
+            leaving: Some(leaving),
+        }
     }
 
     fn deliver(&self, received: Received<Option<D::Receipt>>) -> DrivenDelivery<D> {
@@ -64,12 +65,27 @@ impl<D: Driver> DrivenSubscriber<D> {
 
 impl<D: Driver> Drop for DrivenSubscriber<D> {
     fn drop(&mut self) {
-        let prefetched = std::iter::from_fn(|| self.prefetched.try_recv().ok());
-        let receipts = prefetched.filter_map(|received| received.receipt).collect();
+        let mut receipts = Vec::new();
+        while let Ok(received) = self.prefetched.try_recv() {
+            if let Some(receipt) = received.receipt {
+                receipts.push(receipt);
+            }
+        }
         if let Some(leaving) = self.leaving.take() {
             drop(leaving.send(receipts));
         }
     }
+}
+
+/// Ends a consumer, and returns to the server the messages of `receipts` and those that the library has buffered.
+async fn leave<D: Driver>(consumer: Option<D::Consumer>, mut receipts: Vec<D::Receipt>, log: &ErrorLog) {
+    if let Some(consumer) = consumer
+        && let Ok(buffered) = caught("leave", log, async { D::leave(consumer) }).await
+    {
+        receipts.extend(buffered);
+    }
+    // What cannot be returned comes again after the server's own timeout.
+    drop(timeout(LEAVING, give_back::<D>(receipts, log)).await);
 }
 
 async fn give_back<D: Driver>(receipts: Vec<D::Receipt>, log: &ErrorLog) -> DriverResult<()> {
@@ -81,13 +97,18 @@ async fn give_back<D: Driver>(receipts: Vec<D::Receipt>, log: &ErrorLog) -> Driv
 
 async fn ack<D: Driver>(receipt: D::Receipt, log: &ErrorLog) -> DriverResult<()> {
     let acknowledged = as_error("ack", log, async { D::ack(receipt).await }).await;
-    acknowledged.inspect(|()| log.note_sent_ack()).inspect_err(|error| log.note_failed_ack(error))
+    match &acknowledged {
+        Ok(()) => log.note_sent_ack(),
+        Err(error) => log.note_failed_ack(error),
+    }
+    acknowledged
 }
 
 async fn nack<D: Driver>(receipt: D::Receipt, delay: Duration, log: &ErrorLog) -> DriverResult<()> {
     as_error("nack", log, async { D::nack(receipt, delay).await }).await
 }
 
+/// Fills the channel `into` until the subscriber is gone. `consumer` is `None` while it is opened again after an error.
 async fn receive<D: Driver>(
     driver: Arc<D>,
     consumer: &mut Option<D::Consumer>,
@@ -113,17 +134,21 @@ async fn receive<D: Driver>(
             Err(error) => {
                 log.note("receiving", &error);
                 log.note_consumer_restart();
+                // Close the broken connection before the pause.
                 *consumer = None;
-                *consumer = loop {
-                    sleep(PAUSE).await;
-                    let opening =
-                        as_error("consumer", log, async { Box::pin(driver.consumer(&options)).await });
-                    match in_time(D::NAME, opening).await {
-                        Ok(consumer) => break Some(consumer),
-                        Err(error) => log.note("subscribing", &error),
-                    }
-                };
+                *consumer = Some(subscribe_again(&*driver, &options, log).await);
             }
+        }
+    }
+}
+
+async fn subscribe_again<D: Driver>(driver: &D, options: &SubscribeOptions, log: &ErrorLog) -> D::Consumer {
+    loop {
+        sleep(PAUSE).await;
+        let opening = as_error("consumer", log, async { Box::pin(driver.consumer(options)).await });
+        match in_time(D::NAME, opening).await {
+            Ok(consumer) => return consumer,
+            Err(error) => log.note("subscribing", &error),
         }
     }
 }

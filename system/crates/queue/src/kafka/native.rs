@@ -150,7 +150,7 @@ impl<C: ProducerContext> TopicHandle<C> {
         let key_pointer = key.map_or(ptr::null_mut(), |key| key.as_ptr().cast_mut().cast::<c_void>());
         let key_length = key.map_or(0, Bytes::len);
         let payload = message.payload.as_ptr().cast_mut().cast::<c_void>();
-        let Some(headers) = HeaderList::of(message) else {
+        let Some(headers) = HeaderList::from_message(message) else {
             // SAFETY: key and payload are read during the call only (`MSG_F_COPY`); the opaque is an integer.
             let result = unsafe {
                 c::rd_kafka_produce(
@@ -293,7 +293,7 @@ struct HeaderList(NonNull<c::rd_kafka_headers_t>);
 
 impl HeaderList {
     /// The headers of a message and its id; `None` when there are none.
-    fn of(message: &Message) -> Option<Self> {
+    fn from_message(message: &Message) -> Option<Self> {
         let count = message.headers.len() + usize::from(!message.id.is_empty());
         if count == 0 {
             return None;

@@ -20,6 +20,9 @@ pub struct MemoryDelivery<T: Clone> {
     subscription: Arc<Subscription<T>>,
 }
 
+/// `Instant` cannot hold every delay, and thirty years are as good as for ever.
+const LONGEST_DELAY: Duration = Duration::from_hours(30 * 365 * 24);
+
 /// The `expect` message for access to the item.
 const UNANSWERED: &str = "only ack and nack empty the delivery, and they consume it";
 
@@ -52,15 +55,6 @@ impl<T: Clone> MemoryDelivery<T> {
         self.discard();
     }
 
-    /// Acknowledges the item and moves it out.
-    #[inline]
-    pub fn accept_into(mut self) -> T {
-        let mut envelope = self.envelope.take().expect(UNANSWERED);
-        let item = envelope.item.take().expect(UNANSWERED);
-        self.finish(envelope);
-        item
-    }
-
     #[inline(always)]
     fn discard(&mut self) {
         let Some(mut envelope) = self.envelope.take() else { return };
@@ -89,8 +83,7 @@ impl<T: Clone> MemoryDelivery<T> {
         }
         let subscription = &self.subscription;
         let Some(back) = self.envelope.take() else { return true };
-        // `Instant` cannot hold every delay, and thirty years are as good as for ever.
-        let due = (!delay.is_zero()).then(|| Instant::now() + delay.min(Duration::from_hours(30 * 365 * 24)));
+        let due = if delay.is_zero() { None } else { Some(Instant::now() + delay.min(LONGEST_DELAY)) };
         let dropped = subscription
             .shared
             .step(|state, counters, wakes| state.nack(subscription.place, back, due, counters, wakes));
@@ -132,7 +125,11 @@ impl Delivery for MemoryDelivery<Message> {
     async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
         for run in deliveries.chunk_by_mut(|one, next| Arc::ptr_eq(&one.subscription, &next.subscription)) {
             // As in `discard`, the items are dropped outside the lock.
-            run.iter_mut().flat_map(|delivery| &mut delivery.envelope).for_each(|it| it.item = None);
+            for delivery in &mut *run {
+                if let Some(envelope) = &mut delivery.envelope {
+                    envelope.item = None;
+                }
+            }
             let subscription = Arc::clone(&run[0].subscription);
             let envelopes = run.iter_mut().filter_map(|delivery| delivery.envelope.take());
             subscription.shared.finish(subscription.place, envelopes);

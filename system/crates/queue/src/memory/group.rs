@@ -52,8 +52,6 @@ pub(super) struct SubscriberSlot {
 pub(super) struct Group<T> {
     /// None until the first subscriber of the queue names it.
     pub(super) name: Option<String>,
-    /// False once the group is forgotten; its index may then be reused.
-    pub(super) active: bool,
     ready: VecDeque<Box<Envelope<T>>>,
     returned: BinaryHeap<Earliest<u64, T>>,
     delayed: BinaryHeap<Earliest<Instant, T>>,
@@ -70,7 +68,6 @@ impl<T> Group<T> {
     pub(super) fn new(name: Option<String>, capacity: usize) -> Self {
         Self {
             name,
-            active: true,
             ready: VecDeque::with_capacity(capacity.min(PREALLOCATED)),
             returned: BinaryHeap::new(),
             delayed: BinaryHeap::new(),

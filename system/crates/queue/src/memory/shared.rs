@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 
 use super::counters::Counters;
 use super::envelope::Envelope;
-use super::group::Group;
 use super::lock::Lock;
 use super::publisher_buffer::PublisherBuffer;
 use super::state::{Phase, ReceiveResult, Receiver, Refusal, State, SubscriberKey, Wake, Wakes};
@@ -82,7 +81,8 @@ impl<T: Clone> Shared<T> {
         open: bool,
         step: impl FnOnce(&mut State<T>, &Counters, &mut Wakes) -> R,
     ) -> R {
-        let buffer = (open || self.buffer_open.load(Ordering::Relaxed)).then(|| self.collect(&mut locked));
+        let uses_buffer = open || self.buffer_open.load(Ordering::Relaxed);
+        let buffer = if uses_buffer { Some(self.collect(&mut locked)) } else { None };
         let result = step(&mut locked.state, locked.counters, &mut locked.wakes);
         if let Some(buffer) = buffer {
             self.supply(&mut locked, buffer);
@@ -212,25 +212,7 @@ impl<T: Clone> Shared<T> {
             if state.phase != Phase::Open {
                 return None;
             }
-            let known = state
-                .groups
-                .iter()
-                .position(|group| group.active && group.name.as_ref() == Some(&options.group));
-            let group = known.unwrap_or_else(|| {
-                let name = Some(options.group.clone());
-                if let Some(first) =
-                    state.groups.iter().position(|group| group.active && group.name.is_none())
-                {
-                    state.groups[first].name = name;
-                    first
-                } else if let Some(free) = state.groups.iter().position(|group| !group.active) {
-                    state.groups[free] = Group::new(name, self.config.capacity);
-                    free
-                } else {
-                    state.groups.push(Group::new(name, self.config.capacity));
-                    state.groups.len() - 1
-                }
-            });
+            let group = state.find_or_add_group(&options.group);
             let subscriber = state.groups[group].subscribe(options.prefetch);
             Some(SubscriberKey {
                 group,
@@ -250,26 +232,6 @@ impl<T: Clone> Shared<T> {
         });
     }
 
-    pub(super) fn forget_group(&self, name: &str) -> bool {
-        let left = self.step(|state, _, wakes| {
-            let others = state.groups.iter().filter(|group| group.active).count() > 1;
-            let group = state.groups.iter_mut().find(|group| {
-                group.active
-                    && group.name.as_deref() == Some(name)
-                    && group.occupied == 0
-                    && group.unacked == 0
-            });
-            let group = group.filter(|_| others)?;
-            group.active = false;
-            let left = group.clear();
-            // Drop trailing inactive groups, so that the single-group fast path can apply again.
-            while state.groups.pop_if(|group| !group.active).is_some() {}
-            state.wake_all_publishers(wakes);
-            Some(left)
-        });
-        left.is_some()
-    }
-
     /// The depth of the group that is furthest behind, which is the one that the capacity bounds.
     pub(super) fn depth(&self) -> Depth {
         let (backlog, unacked) = self.step(|state, _, _| {
@@ -279,23 +241,25 @@ impl<T: Clone> Shared<T> {
         Depth { ready: Some((backlog - unacked) as u64), unacknowledged: Some(unacked as u64) }
     }
 
-    pub(super) async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
-        let drained = async {
-            loop {
-                let mut notified = std::pin::pin!(self.drained.notified());
-                notified.as_mut().enable();
-                if self.step(|state, _, _| state.is_drained() || state.phase == Phase::Closed) {
-                    return;
-                }
-                notified.await;
+    async fn until_drained(&self) {
+        loop {
+            let mut notified = std::pin::pin!(self.drained.notified());
+            notified.as_mut().enable();
+            if self.step(|state, _, _| state.is_drained() || state.phase == Phase::Closed) {
+                return;
             }
-        };
-        if self.step(|state, _, wakes| {
+            notified.await;
+        }
+    }
+
+    pub(super) async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
+        let must_wait = self.step(|state, _, wakes| {
             state.drain(wakes);
             !state.is_drained() && state.phase != Phase::Closed
-        }) {
+        });
+        if must_wait {
             // After a timeout, the remaining messages are counted below.
-            let _ = tokio::time::timeout(deadline, drained).await;
+            let _ = tokio::time::timeout(deadline, self.until_drained()).await;
         }
         let (left, unprocessed) = self.step(|state, _, wakes| match state.phase {
             Phase::Closed => (Vec::new(), 0),

@@ -68,7 +68,9 @@ impl Wakes {
             waker.wake();
         }
         if let Some(rest) = self.rest {
-            rest.more.into_iter().for_each(Waker::wake);
+            for waker in rest.more {
+                waker.wake();
+            }
         }
     }
 }
@@ -155,6 +157,17 @@ impl<T: Clone> State<T> {
         }
     }
 
+    /// The index of the group of this name. The first name goes to the group that the queue began with.
+    pub(super) fn find_or_add_group(&mut self, name: &str) -> usize {
+        for (index, group) in self.groups.iter_mut().enumerate() {
+            if group.name.get_or_insert_with(|| name.to_owned()) == name {
+                return index;
+            }
+        }
+        self.groups.push(Group::new(Some(name.to_owned()), self.capacity));
+        self.groups.len() - 1
+    }
+
     #[inline]
     fn has_room(&self) -> bool {
         self.groups.iter().all(|group| group.backlog < self.capacity)
@@ -224,20 +237,19 @@ impl<T: Clone> State<T> {
 
     #[inline(never)]
     fn push_to_each(&mut self, envelope: Box<Envelope<T>>, wake: Wake, wakes: &mut Wakes) {
-        let mut groups = self.groups.iter_mut().filter(|group| group.active);
-        let last = groups.next_back();
-        for group in groups {
+        let Some((last, others)) = self.groups.split_last_mut() else { return };
+        for group in others {
             let mut copy = self.spare.pop_front().unwrap_or_default();
             copy.fill(envelope.item.clone(), envelope.sequence);
             group.push(copy, wake, wakes);
         }
-        if let Some(group) = last {
-            group.push(envelope, wake, wakes);
-        }
+        last.push(envelope, wake, wakes);
     }
 
     pub(super) fn wake_consumers(&mut self, wakes: &mut Wakes) {
-        self.groups.iter_mut().for_each(|group| group.wake_enough(wakes));
+        for group in &mut self.groups {
+            group.wake_enough(wakes);
+        }
     }
 
     /// Registers a publisher that waits for room, and assigns its `waiter_id` if it has none.
@@ -288,9 +300,11 @@ impl<T: Clone> State<T> {
     ) -> Option<Box<Envelope<T>>> {
         let group = &mut self.groups[place.group];
         let subscriber = &group.subscribers[place.subscriber];
-        let may_take = subscriber.unacked < subscriber.prefetch && self.phase != Phase::Closed;
+        if subscriber.unacked >= subscriber.prefetch || self.phase == Phase::Closed {
+            return None;
+        }
         let waits = subscriber.idle || subscriber.waker.is_some();
-        let envelope = if may_take { group.pop(counters) } else { None }?;
+        let envelope = group.pop(counters)?;
         if waits {
             // A timer or another event woke this subscriber. Deregister it, or the next message would wake it instead
             // of one that still waits.
@@ -429,14 +443,10 @@ impl<T: Clone> State<T> {
         (self.groups.iter_mut().flat_map(Group::clear).collect(), unprocessed)
     }
 
-    pub(super) fn wake_all_publishers(&mut self, wakes: &mut Wakes) {
+    fn wake_all(&mut self, wakes: &mut Wakes) {
         for (_, waker) in self.waiting.drain(..) {
             wakes.add(Some(waker));
         }
-    }
-
-    fn wake_all(&mut self, wakes: &mut Wakes) {
-        self.wake_all_publishers(wakes);
         for group in &mut self.groups {
             for subscriber in 0..group.subscribers.len() {
                 let waker = group.stop_waiting(subscriber);

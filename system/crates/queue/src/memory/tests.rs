@@ -36,6 +36,15 @@ fn take(receiver: &mut MemorySubscriber<u32>) -> MemoryDelivery<u32> {
     receiver.try_receive().unwrap().expect("there is a message")
 }
 
+impl<T: Clone> MemoryDelivery<T> {
+    /// Acknowledges the item, and returns it.
+    pub(super) fn accepted(self) -> T {
+        let item = self.item().clone();
+        self.accept();
+        item
+    }
+}
+
 #[test]
 fn capacity_counts_what_is_delivered_and_not_acknowledged() {
     let (queue, sender, mut receiver) = connected(2, FullPolicy::Reject);
@@ -45,7 +54,7 @@ fn capacity_counts_what_is_delivered_and_not_acknowledged() {
     assert_eq!(send(&sender, 3), Err(PublishError::Full));
     drop(second);
     assert_eq!(send(&sender, 3), Err(PublishError::Full));
-    assert_eq!(first.accept_into(), 1);
+    assert_eq!(first.accepted(), 1);
     send(&sender, 3).unwrap();
     let counted = queue.shared.statistics();
     assert_eq!((counted.accepted, counted.refused), (3, 2));
@@ -62,7 +71,7 @@ fn requeued_messages_are_delivered_first_and_oldest_first() {
     let order: Vec<_> = (0..4)
         .map(|_| {
             let delivery = take(&mut receiver);
-            (delivery.attempts(), delivery.accept_into())
+            (delivery.attempts(), delivery.accepted())
         })
         .collect();
     assert_eq!(order, [(2, 1), (2, 2), (2, 3), (1, 4)]);
@@ -78,7 +87,7 @@ async fn a_delayed_message_reaches_a_waiting_subscriber_after_its_delay() {
     let delivery = take(&mut receiver);
     let start = Instant::now();
     // `other` starts to wait before any message is delayed, and `receiver` abandons its timer.
-    let waiting = tokio::spawn(async move { other.receive().await.map(MemoryDelivery::accept_into) });
+    let waiting = tokio::spawn(async move { other.receive().await.map(MemoryDelivery::accepted) });
     tokio::task::yield_now().await;
     assert!(delivery.give_back(Duration::from_secs(3)));
     assert!(tokio::time::timeout(Duration::from_secs(1), receiver.receive()).await.is_err());
@@ -102,7 +111,7 @@ async fn a_subscriber_served_by_its_timer_does_not_take_the_next_wake_up() {
     send(&sender, 1).unwrap();
     assert!(take(&mut busy).give_back(Duration::from_secs(1)));
     let held = busy.receive().await.unwrap();
-    let waiting = tokio::spawn(async move { other.receive().await.map(MemoryDelivery::accept_into) });
+    let waiting = tokio::spawn(async move { other.receive().await.map(MemoryDelivery::accepted) });
     tokio::task::yield_now().await;
     send(&sender, 2).unwrap();
     let served = tokio::time::timeout(Duration::from_secs(1), waiting).await;
@@ -120,8 +129,8 @@ async fn prefetch_bounds_what_one_subscriber_holds() {
     let first = receiver.receive().await.unwrap();
     let mut second = Box::pin(receiver.receive());
     assert!(poll!(second.as_mut()).is_pending());
-    first.accept_into();
-    assert_eq!(second.await.unwrap().accept_into(), 2);
+    first.accepted();
+    assert_eq!(second.await.unwrap().accepted(), 2);
     assert!(queue.receiver(&options("g", 0, Acknowledge::Explicit)).is_err());
 }
 
@@ -133,10 +142,10 @@ async fn a_publisher_that_waits_gets_the_room_of_an_acknowledged_message() {
     let mut waiting = Box::pin(sender.send(3));
     assert!(poll!(cancelled.as_mut()).is_pending() && poll!(waiting.as_mut()).is_pending());
     // The first waiter is woken, but is dropped before it can use the room.
-    take(&mut receiver).accept_into();
+    take(&mut receiver).accepted();
     drop(cancelled);
     waiting.await.unwrap();
-    assert_eq!(take(&mut receiver).accept_into(), 3);
+    assert_eq!(take(&mut receiver).accepted(), 3);
 }
 
 #[tokio::test]
@@ -145,7 +154,7 @@ async fn a_dropped_receive_passes_its_wake_up_on() {
     let mut two = queue.receiver(&explicit("g")).unwrap();
     let mut cancelled = Box::pin(one.receive());
     assert!(poll!(cancelled.as_mut()).is_pending());
-    let waiting = tokio::spawn(async move { two.receive().await.map(MemoryDelivery::accept_into) });
+    let waiting = tokio::spawn(async move { two.receive().await.map(MemoryDelivery::accepted) });
     tokio::task::yield_now().await;
     send(&sender, 7).unwrap();
     drop(cancelled);
@@ -153,31 +162,21 @@ async fn a_dropped_receive_passes_its_wake_up_on() {
 }
 
 #[test]
-fn a_late_group_gets_what_is_published_from_then_on_and_can_be_forgotten() {
+fn a_late_group_gets_what_is_published_from_then_on() {
     let queue = open(2, FullPolicy::Reject);
     let sender = queue.sender().unwrap();
     send(&sender, 1).unwrap();
     let mut first = queue.receiver(&explicit("first")).unwrap();
     let mut late = queue.receiver(&explicit("late")).unwrap();
     send(&sender, 2).unwrap();
-    assert_eq!(take(&mut first).accept_into(), 1);
-    assert_eq!(take(&mut first).accept_into(), 2);
-    assert_eq!(take(&mut late).accept_into(), 2);
+    assert_eq!(take(&mut first).accepted(), 1);
+    assert_eq!(take(&mut first).accepted(), 2);
+    assert_eq!(take(&mut late).accepted(), 2);
     send(&sender, 3).unwrap();
     send(&sender, 4).unwrap();
-    take(&mut first).accept_into();
-    take(&mut first).accept_into();
+    take(&mut first).accepted();
+    take(&mut first).accepted();
     assert_eq!(send(&sender, 5), Err(PublishError::Full), "the late group has its backlog");
-    assert!(!queue.forget_group("late"), "it has a subscriber");
-    drop(late);
-    assert!(queue.forget_group("late"));
-    assert!(!queue.forget_group("first"), "it is the only one");
-    send(&sender, 5).unwrap();
-    // The group's index is reused, without its old messages.
-    let mut again = queue.receiver(&explicit("late")).unwrap();
-    assert!(again.try_receive().unwrap().is_none());
-    send(&sender, 6).unwrap();
-    assert_eq!(take(&mut again).accept_into(), 6);
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,7 +193,7 @@ async fn close_waits_for_consumers_and_delivers_what_is_left() {
     assert!(queue.sender().is_err() && queue.receiver(&explicit("g")).is_err());
     drop(held);
     for expected in 1..=3 {
-        assert_eq!(receiver.receive().await.unwrap().accept_into(), expected);
+        assert_eq!(receiver.receive().await.unwrap().accepted(), expected);
     }
     assert_eq!(receiver.receive().await.unwrap_err(), SubscribeError::Closed);
     assert_eq!(closing.await.unwrap(), Ok(()));
@@ -276,7 +275,7 @@ async fn many_producers_and_consumers_lose_nothing() {
                 match turn % 10 {
                     0 => drop(delivery),
                     1 => drop(delivery.give_back(Duration::ZERO)),
-                    _ => sum += u64::from(delivery.accept_into()),
+                    _ => sum += u64::from(delivery.accepted()),
                 }
             }
             sum
@@ -313,7 +312,7 @@ fn threads_block_and_lose_nothing() {
             std::thread::spawn(move || {
                 let mut sum = 0_u64;
                 while let Ok(delivery) = receiver.receive_blocking() {
-                    sum += u64::from(delivery.accept_into());
+                    sum += u64::from(delivery.accepted());
                 }
                 sum
             })

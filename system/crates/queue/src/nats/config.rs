@@ -153,7 +153,6 @@ const MAX_IN_FLIGHT_LIMIT: usize = 1 << 20;
 
 impl NatsConfig {
     /// A client leaves a silent server after three pings. With replicas it leaves sooner, since others can serve it.
-    #[doc(hidden)]
     pub fn ping_interval_ms_for(replicas: usize) -> u64 {
         if replicas > 1 { 500 } else { Self::default().ping_interval_ms }
     }

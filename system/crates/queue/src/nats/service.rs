@@ -28,11 +28,12 @@ use results::Tail;
 pub(super) const SENDER_MARK: &str = "queuebench";
 
 impl Broker for Nats {
-    const TERMS: Option<Terms> = Some(Terms { id_header: Some(super::headers::ID), ..Terms::of("subject") });
+    const TERMS: Option<Terms> =
+        Some(Terms { id_header: Some(super::headers::ID), ..Terms::for_destination("subject") });
 
     fn examine_service<'a>(config: &'a NatsConfig, observed: Observed<'a>) -> Opening<'a, Findings> {
         Box::pin(async move {
-            let mut findings = Findings::of(BACKEND);
+            let mut findings = Findings::for_backend(BACKEND);
             let mut link = Link::open(config, 64).await?;
             if let Some(name) = observed.dead_letters
                 && link.streams_that_store(name).await?.is_some_and(|streams| streams.is_empty())

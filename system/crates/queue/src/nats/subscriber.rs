@@ -62,7 +62,7 @@ pub(super) struct PullLimits {
 
 impl PullLimits {
     /// Reads the limits from the consumer's configuration, which includes the server's own limits.
-    pub(super) fn of(consumer: &consumer::Config, max_payload: usize) -> Self {
+    pub(super) fn from_consumer(consumer: &consumer::Config, max_payload: usize) -> Self {
         let longest = max_payload.saturating_add(SUBJECT_BYTES);
         let allowed = usize::try_from(consumer.max_bytes).ok().filter(|&most| most > 0).unwrap_or(usize::MAX);
         Self {
@@ -235,7 +235,7 @@ impl NatsSubscriber {
                 Ok(None) => {}
                 // The consumer's limits may have changed.
                 Ok(Some(info)) => {
-                    self.limits = PullLimits::of(&info.config, self.context.client.max_payload());
+                    self.limits = PullLimits::from_consumer(&info.config, self.context.client.max_payload());
                     return Ok(());
                 }
                 Err(error) => {
@@ -395,7 +395,7 @@ mod tests {
     #[test]
     fn no_more_is_asked_for_than_the_server_allows() {
         let limits = |max_batch, max_expires| {
-            PullLimits::of(
+            PullLimits::from_consumer(
                 &consumer::Config { max_batch, max_expires, ..consumer::Config::default() },
                 1 << 20,
             )
@@ -412,7 +412,11 @@ mod tests {
     #[test]
     fn a_request_is_limited_in_bytes_and_has_room_for_the_longest_message() {
         let bytes = |max_bytes, max_payload| {
-            PullLimits::of(&consumer::Config { max_bytes, ..consumer::Config::default() }, max_payload).bytes
+            PullLimits::from_consumer(
+                &consumer::Config { max_bytes, ..consumer::Config::default() },
+                max_payload,
+            )
+            .bytes
         };
         assert_eq!(bytes(0, 1 << 20), Some(REQUEST_BYTES));
         assert_eq!(bytes(0, 32 << 20), Some((32 << 20) + SUBJECT_BYTES));

@@ -42,7 +42,6 @@ const IGNORED_OF_TLS: [&str; 7] = [
 const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 
 /// Reads a URL or `key=value` pairs, and moves hosts, ports, database and log-in out of the parameters.
-#[doc(hidden)]
 pub fn read_address(text: &str) -> Result<Address, String> {
     let mut address = Address::read(text)?;
     if !["", "tcp"].contains(&address.scheme.as_str()) && !address.scheme.contains("postgres") {
@@ -76,7 +75,7 @@ pub fn read_address(text: &str) -> Result<Address, String> {
         }
     });
     address.hosts = hosts.collect();
-    Route::of(&PostgresConfig {
+    Route::from_config(&PostgresConfig {
         address: Address::without_path(&address.to_string()).0,
         ..PostgresConfig::default()
     })?;
@@ -115,7 +114,7 @@ impl Route {
         self.encryption == Encryption::Always && matches!(self.verify, Verify::Nothing)
     }
 
-    pub(super) fn of(config: &PostgresConfig) -> Result<Self, String> {
+    pub(super) fn from_config(config: &PostgresConfig) -> Result<Self, String> {
         let address = Address::of_setting(&config.address)?;
         if let Some(name) = UNSUPPORTED.iter().find(|name| address.get(name).is_some()) {
             return Err(format!("the parameter `{name}` is not supported; leave it out"));
@@ -203,7 +202,10 @@ mod tests {
     use super::*;
 
     fn route(parameters: &str) -> Result<Route, String> {
-        Route::of(&PostgresConfig { address: format!("db:5432?{parameters}"), ..PostgresConfig::default() })
+        Route::from_config(&PostgresConfig {
+            address: format!("db:5432?{parameters}"),
+            ..PostgresConfig::default()
+        })
     }
 
     #[test]

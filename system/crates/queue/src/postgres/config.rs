@@ -115,7 +115,7 @@ impl PostgresConfig {
     /// Checks each setting by itself. [`Variant::read`] checks how they go together.
     pub(super) fn validate_each(&self) -> Result<(), QueueError> {
         self.client.expect_in_build(BACKEND)?;
-        super::address::Route::of(self).map_err(|reason| setting("address", &reason))?;
+        super::address::Route::from_config(self).map_err(|reason| setting("address", &reason))?;
         // PostgreSQL truncates long names, so two of them could collide.
         if self.table.is_empty() || self.table.len() > 50 || self.table.contains(['"', '\'', '\0']) {
             return Err(setting("table", "must be a name of at most 50 bytes without quotes"));

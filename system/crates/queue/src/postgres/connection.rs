@@ -81,7 +81,7 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, ConnectionError>>>(
 
 /// Tries each host once. Of several hosts, those that take no writes are passed over.
 pub(super) async fn connect(config: &PostgresConfig) -> Result<Connection, ConnectionError> {
-    let route = Route::of(config).map_err(invalid)?;
+    let route = Route::from_config(config).map_err(invalid)?;
     Ok(locate(config, &route).await?.0)
 }
 
@@ -144,7 +144,7 @@ pub(super) async fn open_socket(
         ));
     }
     let mut stream = wire::connect(&format!("{name}:{port}")).await?;
-    let low_water = LowWaterMark::of(&stream);
+    let low_water = LowWaterMark::for_socket(&stream);
     if encryption != Encryption::Never {
         stream.write_all(&SSL_REQUEST).await?;
         if stream.read_u8().await? == b'S' {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::{Dispatcher, Table};
+use super::dispatch::{Dispatcher, SharedByConsumers};
 use super::floor::Floor;
 use super::protocol::{BIGINT, Connection, ConnectionError, Row, Rows, malformed, within};
 use super::statements::ConsumerStatements;
@@ -37,7 +37,7 @@ pub(super) struct Consumer {
     pub(super) config: Arc<PostgresConfig>,
     pub(super) variant: Arc<Variant>,
     pub(super) statements: ConsumerStatements,
-    pub(super) table: Arc<Table>,
+    pub(super) table: Arc<SharedByConsumers>,
     pub(super) context: Weak<DeliveryContext<i64>>,
     pub(super) dispositions: Dispositions<i64>,
     pub(super) prefetch: usize,

@@ -25,7 +25,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the consumers of one table share.
 #[derive(Debug, Default)]
-pub(super) struct Table {
+pub(super) struct SharedByConsumers {
     /// Wakes the consumer that has been idle longest. If none is idle, the next one that becomes so claims.
     pub(super) turn: Notify,
     pub(super) floor: Floor,
@@ -35,7 +35,7 @@ pub(super) struct Table {
 pub(super) struct Dispatcher {
     config: Arc<PostgresConfig>,
     counters: Arc<Counters>,
-    tables: Mutex<BTreeMap<String, Arc<Table>>>,
+    tables: Mutex<BTreeMap<String, Arc<SharedByConsumers>>>,
     /// When delayed rows become due. The consumer that runs the dispatcher holds this lock.
     wakeups: tokio::sync::Mutex<Wakeups>,
 }
@@ -45,7 +45,7 @@ impl Dispatcher {
         Self { config, counters, tables: Mutex::default(), wakeups: tokio::sync::Mutex::default() }
     }
 
-    pub(super) fn table(&self, name: &str) -> Arc<Table> {
+    pub(super) fn table(&self, name: &str) -> Arc<SharedByConsumers> {
         Arc::clone(self.tables.lock().entry(name.to_owned()).or_default())
     }
 

@@ -22,7 +22,7 @@ impl Guest for Postgres {
 
     fn examine<'a>(config: &'a PostgresConfig) -> BoxFuture<'a, Result<Findings, QueueError>> {
         Box::pin(async move {
-            let (control, mut findings) = (Control::default(), Findings::of(BACKEND));
+            let (control, mut findings) = (Control::default(), Findings::for_backend(BACKEND));
             let variant = Variant::read(config)?;
             findings.unused.extend(match variant.client {
                 ClientKind::Tuned => Some("pool_size"),
@@ -124,7 +124,7 @@ async fn server(
     }
     let (is_pooled, is_encrypted) = control.is_pooled_and_encrypted().await;
     findings.fact("encryption", if is_encrypted { "TLS" } else { "none" });
-    if is_encrypted && Route::of(config).is_ok_and(|route| route.encrypts_unverified()) {
+    if is_encrypted && Route::from_config(config).is_ok_and(|route| route.encrypts_unverified()) {
         findings.cautions.push(
             "`sslmode=require` checks no certificate, as in psql; `sslmode=verify-full` does".to_owned(),
         );

@@ -10,7 +10,7 @@ pub(super) struct LowWaterMark(OwnedFd);
 
 impl LowWaterMark {
     /// `None` where the mark cannot be used. Only Linux wakes a reader when the mark is lowered to what has arrived.
-    pub(super) fn of(socket: &TcpStream) -> Option<Self> {
+    pub(super) fn for_socket(socket: &TcpStream) -> Option<Self> {
         socket.as_fd().try_clone_to_owned().ok().filter(|_| !queuebench_os::IS_PORTABLE).map(Self)
     }
 

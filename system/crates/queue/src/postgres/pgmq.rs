@@ -32,7 +32,6 @@ pub(super) async fn version(
 }
 
 /// Runs pgmq's installation script, unless the database has pgmq.
-#[doc(hidden)]
 pub async fn install_pgmq(config: &PostgresConfig, script: &str, release: &str) -> Result<(), QueueError> {
     let control = Control::default();
     if version(&control, config).await?.is_some() {

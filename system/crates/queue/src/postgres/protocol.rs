@@ -402,7 +402,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let ours = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let mut theirs = listener.accept().await.unwrap().0;
-        let mark = LowWaterMark::of(&ours);
+        let mark = LowWaterMark::for_socket(&ours);
         let mut connection = Connection::new(Box::new(ours), mark);
         for rows in [100, 100, 12, 100, 1, 0] {
             let response = [message(b'D', &[0; 1_000]).repeat(rows), message(b'Z', b"I")].concat();

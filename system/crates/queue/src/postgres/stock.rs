@@ -64,7 +64,7 @@ impl Pool {
         statements: &[&str],
     ) -> Result<Self, ConnectionError> {
         // Our own client chooses host, database and TLS, so that an address means the same to both.
-        let route = Route::of(config).map_err(invalid)?;
+        let route = Route::from_config(config).map_err(invalid)?;
         let (probe, host, database) = connection::locate(config, &route).await?;
         if probe.is_pooled() {
             return Err(invalid(STOCK_BEHIND_POOLER).into());

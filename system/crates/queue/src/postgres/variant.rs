@@ -52,7 +52,7 @@ impl Variant {
             ClientKind::Stock => config.pool_size.map_or(POOL_SIZE, Count::get) as usize,
             ClientKind::Tuned => 1,
         };
-        if client == ClientKind::Stock && Route::of(config).is_ok_and(|route| route.binds_channel) {
+        if client == ClientKind::Stock && Route::from_config(config).is_ok_and(|route| route.binds_channel) {
             return Err(setting(
                 "client",
                 "`stock` does not support `channel_binding=require`; want `tuned`",

@@ -18,7 +18,6 @@ pub(super) const SERVER_HEARTBEAT_S: u16 = 60;
 const CLUSTER_HEARTBEAT_S: u16 = 2;
 
 /// Reads a URL, or a list of them.
-#[doc(hidden)]
 pub fn read_address(text: &str) -> Result<Address, String> {
     let mut address = Address::read(text)?;
     match address.scheme.as_str() {
@@ -26,7 +25,7 @@ pub fn read_address(text: &str) -> Result<Address, String> {
         "amqps" => address.complete_hosts(5671),
         _ => return Err("the scheme must be amqp or amqps".to_owned()),
     }
-    Route::of(&Address::without_path(&address.to_string()).0)?;
+    Route::from_setting(&Address::without_path(&address.to_string()).0)?;
     Ok(address)
 }
 
@@ -43,7 +42,7 @@ pub(super) struct Route {
 }
 
 impl Route {
-    pub(super) fn of(setting: &str) -> Result<Self, String> {
+    pub(super) fn from_setting(setting: &str) -> Result<Self, String> {
         let address = Address::of_setting(setting)?;
         if address.hosts.iter().any(|host| host.starts_with('/')) {
             return Err("RabbitMQ has no Unix socket; want host:port".to_owned());

@@ -95,7 +95,7 @@ impl RabbitmqConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        Route::of(&self.address).map_err(|reason| setting("address", &reason))?;
+        Route::from_setting(&self.address).map_err(|reason| setting("address", &reason))?;
         for (name, text) in [("exchange", &self.exchange), ("vhost", &self.vhost)] {
             if !(1..=200).contains(&text.len()) {
                 return Err(setting(name, "must be a name of at most 200 bytes"));
@@ -206,7 +206,7 @@ impl Client for Rabbitmq {
 
     fn changed_defaults(config: &RabbitmqConfig) -> Vec<String> {
         // `check` reports a wrong address.
-        let Ok(route) = Route::of(&config.address) else { return Vec::new() };
+        let Ok(route) = Route::from_setting(&config.address) else { return Vec::new() };
         let mut changed = queue_kind::changed_arguments(config);
         // It decides how soon a client leaves a frozen node.
         let heartbeat_s = match config.client {

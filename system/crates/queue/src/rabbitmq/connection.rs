@@ -52,7 +52,7 @@ pub(super) fn timed_out() -> ConnectionError {
 /// an election can stay with the frozen leader, while a newer one is served. The time doubles with each of the
 /// `failures` in a row, so that a slow queue still gets its answer through.
 pub(super) fn patience(config: &RabbitmqConfig, failures: u32) -> Duration {
-    let is_cluster = Route::of(&config.address).is_ok_and(|route| route.address.hosts.len() > 1);
+    let is_cluster = Route::from_setting(&config.address).is_ok_and(|route| route.address.hosts.len() > 1);
     let limit = config.answer_timeout();
     if is_cluster && failures > 0 { limit.min(TICK * 2_u32.saturating_pow(failures)) } else { limit }
 }
@@ -119,7 +119,7 @@ impl Connection {
 
     /// Tries each node once, without waiting for one that is frozen.
     pub(super) async fn connect(config: &RabbitmqConfig) -> Result<Self, ConnectionError> {
-        let route = &Route::of(&config.address).map_err(wire::invalid)?.with_cluster_heartbeat();
+        let route = &Route::from_setting(&config.address).map_err(wire::invalid)?.with_cluster_heartbeat();
         let share = config.connect_timeout_ms / route.address.hosts.len() as u64;
         let share = Duration::from_millis(route.connection_timeout_ms.map_or(share, u64::from));
         let (mut nodes, mut attempts) = (route.address.hosts.iter(), FuturesUnordered::new());

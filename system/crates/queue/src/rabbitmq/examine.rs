@@ -50,8 +50,8 @@ async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
     config.validate()?;
     let kind = config.kind;
     let delivery_limit = config.delivery_limit();
-    let route = Route::of(&config.address).map_err(|reason| setting("address", &reason))?;
-    let (mut connection, mut findings) = (Connection::open(config).await?, Findings::of(BACKEND));
+    let route = Route::from_setting(&config.address).map_err(|reason| setting("address", &reason))?;
+    let (mut connection, mut findings) = (Connection::open(config).await?, Findings::for_backend(BACKEND));
     let oldest = if kind == RabbitmqKind::Stream { (3, 9) } else { (3, 8) };
     let version = connection.properties.get("version").map(String::as_str);
     let product = other_product(&connection.properties).map(str::to_owned);

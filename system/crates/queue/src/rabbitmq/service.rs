@@ -24,7 +24,7 @@ impl Broker for Rabbitmq {
         has_keys: true,
         routes_results: true,
         groups_are_queues: true,
-        ..Terms::of("queue or exchange")
+        ..Terms::for_destination("queue or exchange")
     });
 
     fn attach<'a>(config: &'a RabbitmqConfig, to: &'a Destination) -> Opening<'a, Self> {
@@ -53,7 +53,7 @@ impl Broker for Rabbitmq {
 
     fn examine_service<'a>(config: &'a RabbitmqConfig, observed: Observed<'a>) -> Opening<'a, Findings> {
         Box::pin(async move {
-            let mut findings = Findings::of(BACKEND);
+            let mut findings = Findings::for_backend(BACKEND);
             let mut connection = Connection::open(config).await?;
             if let Some(name) = observed.group
                 && connection.queue_counts(name).await?.is_some()

@@ -30,7 +30,7 @@ struct Session {
 impl Session {
     /// Tries each node once, in turn.
     async fn connect(config: &RabbitmqConfig) -> io::Result<Self> {
-        let route = Route::of(&config.address).map_err(wire::invalid)?;
+        let route = Route::from_setting(&config.address).map_err(wire::invalid)?;
         let share = config.connect_timeout_ms / route.address.hosts.len() as u64;
         let share = Duration::from_millis(route.connection_timeout_ms.map_or(share, u64::from));
         let mut failure = io::ErrorKind::NotFound.into();

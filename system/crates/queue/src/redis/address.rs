@@ -9,7 +9,6 @@ pub(super) const VERIFY: &str = "ssl_cert_reqs";
 
 /// Reads a URL or a socket's path, and moves database and log-in out of the parameters. The scheme becomes `redis` or
 /// `rediss`.
-#[doc(hidden)]
 pub fn read_address(text: &str) -> Result<Address, String> {
     let mut address = Address::read(text)?;
     let is_encrypted = match address.scheme.as_str() {

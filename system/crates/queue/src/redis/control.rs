@@ -35,7 +35,6 @@ pub async fn inspect(config: RedisConfig) -> Result<BTreeMap<String, String>, Qu
 }
 
 /// The server's values of those of `names` that it knows.
-#[doc(hidden)]
 pub async fn read_settings(
     config: RedisConfig,
     names: &[&str],
@@ -44,7 +43,6 @@ pub async fn read_settings(
 }
 
 /// The fields of the server's `INFO`.
-#[doc(hidden)]
 pub async fn read_info(config: RedisConfig) -> Result<BTreeMap<String, String>, QueueError> {
     Control::open(Arc::new(config)).await?.info().await
 }
@@ -54,7 +52,6 @@ const OTHER_PRODUCTS: [(&str, &str); 3] =
     [("Dragonfly", "dragonfly_version"), ("Garnet", "garnet_version"), ("Kvrocks", "kvrocks_version")];
 
 /// The name and the version of a server that only speaks the protocol of Redis, from the fields of its `INFO`.
-#[doc(hidden)]
 pub fn other_product(info: &BTreeMap<String, String>) -> Option<(&'static str, &str)> {
     OTHER_PRODUCTS.iter().find_map(|&(product, field)| Some((product, info.get(field)?.as_str())))
 }

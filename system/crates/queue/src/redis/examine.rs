@@ -53,7 +53,7 @@ impl Guest for Redis {
 }
 
 async fn examine(config: Arc<RedisConfig>) -> Result<Findings, QueueError> {
-    let (control, mut findings) = (Control::open(Arc::clone(&config)).await?, Findings::of(BACKEND));
+    let (control, mut findings) = (Control::open(Arc::clone(&config)).await?, Findings::for_backend(BACKEND));
     let broken = |error: ConnectionError| failed(&error.to_string());
     let info = control.info().await?;
     let field = |name: &str| info.get(name).map(String::as_str);

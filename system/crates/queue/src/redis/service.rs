@@ -23,11 +23,11 @@ use extent::Extent;
 const OLDEST: (u32, u32) = (6, 2);
 
 impl Broker for Redis {
-    const TERMS: Option<Terms> = Some(Terms { has_fields: true, ..Terms::of("stream") });
+    const TERMS: Option<Terms> = Some(Terms { has_fields: true, ..Terms::for_destination("stream") });
 
     fn examine_service<'a>(config: &'a RedisConfig, observed: Observed<'a>) -> Opening<'a, Findings> {
         Box::pin(async move {
-            let mut findings = Findings::of(super::BACKEND);
+            let mut findings = Findings::for_backend(super::BACKEND);
             let info = Control::open(Arc::new(config.clone())).await?.info().await?;
             if other_product(&info).is_none() {
                 findings.version(info.get("redis_version").map(String::as_str), OLDEST);

@@ -20,7 +20,7 @@ fn words(name: &str) -> Vec<String> {
 impl Detour {
     /// What `name` takes from the service that reads `input` as `group`, as `orders-retry-1000` and `orders.DLT` do. A name
     /// with any other word belongs to another service.
-    pub(crate) fn of(name: &str, input: &str, group: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str, input: &str, group: &str) -> Option<Self> {
         let mut rest = words(name);
         for own in [words(input), words(group)] {
             if let Some(at) = rest.windows(own.len().max(1)).position(|window| window == own) {
@@ -66,17 +66,17 @@ mod tests {
 
     #[test]
     fn only_a_name_of_this_service_is_its_detour() {
-        let of = |name| Detour::of(name, "shop.orders", "billing");
+        let detour = |name| Detour::from_name(name, "shop.orders", "billing");
         for name in
             ["shop.orders-retry", "shop.orders-retry-1000", "billing_retry_5s", "shop.orders.billing.retry"]
         {
-            assert_eq!(of(name), Some(Detour::Retries), "{name}");
+            assert_eq!(detour(name), Some(Detour::Retries), "{name}");
         }
         for name in ["shop.orders.DLT", "dead-letter-topic-shop.orders", "dlq", "shop.orders-retry-dlt"] {
-            assert_eq!(of(name), Some(Detour::DeadLetters), "{name}");
+            assert_eq!(detour(name), Some(Detour::DeadLetters), "{name}");
         }
         for name in ["shop.orders", "shop.orders-2", "shop.orders-v2-retry", "mails-dlt", "shop-retry"] {
-            assert_eq!(of(name), None, "{name}");
+            assert_eq!(detour(name), None, "{name}");
         }
     }
 }

@@ -36,11 +36,11 @@ pub struct ConnectionLimits {
 #[derive(Debug)]
 pub struct ConnectionSlots {
     limits: ConnectionLimits,
-    table: Mutex<Table>,
+    occupancy: Mutex<Occupancy>,
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct Occupancy {
     regular: usize,
     reserve: usize,
     by_client: HashMap<IpAddr, usize>,
@@ -49,7 +49,7 @@ struct Table {
     silent: BTreeMap<u64, (bool, oneshot::Sender<()>)>,
 }
 
-impl Table {
+impl Occupancy {
     fn count(&mut self, over_limit: bool) -> &mut usize {
         if over_limit { &mut self.reserve } else { &mut self.regular }
     }
@@ -75,13 +75,13 @@ pub struct Slot {
 
 impl ConnectionSlots {
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
-        Arc::new(Self { limits, table: Mutex::default() })
+        Arc::new(Self { limits, occupancy: Mutex::default() })
     }
 
     /// The number of slots in use.
     pub fn taken(&self) -> usize {
-        let table = self.table.lock();
-        table.regular + table.reserve
+        let occupancy = self.occupancy.lock();
+        occupancy.regular + occupancy.reserve
     }
 
     /// Waits for the next connection that gets a slot, and refuses the others. Cancel safe.
@@ -111,27 +111,27 @@ impl ConnectionSlots {
     }
 
     fn take(self: &Arc<Self>, address: SocketAddr, evict: oneshot::Sender<()>) -> Option<Slot> {
-        let (limits, mut table) = (&self.limits, self.table.lock());
-        let of_client = table.by_client.get(&address.ip()).copied().unwrap_or(0);
+        let (limits, mut occupancy) = (&self.limits, self.occupancy.lock());
+        let of_client = occupancy.by_client.get(&address.ip()).copied().unwrap_or(0);
         if limits.per_client > 0 && of_client >= limits.per_client {
             return None;
         }
-        let over_limit = if table.regular < limits.total {
+        let over_limit = if occupancy.regular < limits.total {
             false
-        } else if table.reserve < limits.reserve {
+        } else if occupancy.reserve < limits.reserve {
             true
         } else {
             // Both connections count until the evicted one has closed.
-            let (_, (over_limit, oldest)) = table.silent.pop_first()?;
+            let (_, (over_limit, oldest)) = occupancy.silent.pop_first()?;
             let _ = oldest.send(());
             over_limit
         };
-        *table.count(over_limit) += 1;
-        table.by_client.insert(address.ip(), of_client + 1);
-        let id = table.next_id;
-        table.next_id += 1;
+        *occupancy.count(over_limit) += 1;
+        occupancy.by_client.insert(address.ip(), of_client + 1);
+        let id = occupancy.next_id;
+        occupancy.next_id += 1;
         if limits.evict_silent {
-            table.silent.insert(id, (over_limit, evict));
+            occupancy.silent.insert(id, (over_limit, evict));
         }
         Some(Slot { slots: self.clone(), id, address, over_limit })
     }
@@ -139,17 +139,17 @@ impl ConnectionSlots {
 
 impl Slot {
     pub(super) fn protect_from_eviction(&self) {
-        self.slots.table.lock().silent.remove(&self.id);
+        self.slots.occupancy.lock().silent.remove(&self.id);
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut table = self.slots.table.lock();
-        *table.count(self.over_limit) -= 1;
-        table.silent.remove(&self.id);
-        if let Some(of_client @ 2..) = table.by_client.remove(&self.address.ip()) {
-            table.by_client.insert(self.address.ip(), of_client - 1);
+        let mut occupancy = self.slots.occupancy.lock();
+        *occupancy.count(self.over_limit) -= 1;
+        occupancy.silent.remove(&self.id);
+        if let Some(of_client @ 2..) = occupancy.by_client.remove(&self.address.ip()) {
+            occupancy.by_client.insert(self.address.ip(), of_client - 1);
         }
     }
 }

@@ -22,7 +22,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-#[doc(hidden)]
 pub mod filter;
 mod repeats;
 mod reporting;
@@ -67,7 +66,8 @@ impl LoggingGuard {
 /// # Errors
 /// When the exporter cannot be built or a subscriber is already installed.
 pub fn install(name: &'static str) -> Result<LoggingGuard, LoggingError> {
-    let Asked { filter, complaint } = Asked::of("RUST_LOG", &std::env::var("RUST_LOG").unwrap_or_default());
+    let Asked { filter, complaint } =
+        Asked::from_text("RUST_LOG", &std::env::var("RUST_LOG").unwrap_or_default());
     let filter =
         || EnvFilter::new(&filter).and(filter_fn(may_be_logged).with_max_level_hint(LevelFilter::TRACE));
     // Colours are for people at a terminal; elsewhere they are noise between a name and its value.

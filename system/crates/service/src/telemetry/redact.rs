@@ -8,7 +8,6 @@ pub fn secret(secret: &Option<String>) -> Option<&'static str> {
 /// Implements `Debug` for a struct. A field written as `field: function` is shown through that function.
 ///
 /// Every field must be listed, so a new one does not compile until its author has decided how to show it.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! redacted_debug {
     ($name:ident { $($field:ident $(: $redact:path)?),+ $(,)? }) => {

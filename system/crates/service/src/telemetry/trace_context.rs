@@ -42,12 +42,6 @@ impl TraceContext {
         (trace_id != 0 && span_id != 0).then_some(Self { trace_id, span_id, sampled })
     }
 
-    /// A new trace.
-    pub fn root(sampled: bool) -> Self {
-        let trace_id = uuid::Uuid::new_v4().as_u128();
-        Self { trace_id, span_id: new_span_id(), sampled }
-    }
-
     /// The same trace with a new span.
     #[must_use]
     pub fn child(self) -> Self {

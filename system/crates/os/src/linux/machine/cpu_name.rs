@@ -28,7 +28,7 @@ const DESIGNS: [(&str, &str); 10] = [
     ("0xd8e", "Neoverse-N3"),
 ];
 
-pub(super) fn of(cpu: &CpuInfo) -> Option<String> {
+pub(super) fn from_cpu_info(cpu: &CpuInfo) -> Option<String> {
     of_arm(cpu).or_else(|| cpu.model_name(0).map(str::to_owned))
 }
 
@@ -51,8 +51,9 @@ mod tests {
 
     #[test]
     fn a_processor_without_a_model_name_is_named_by_its_numbers() {
-        let name =
-            |lines| of(&CpuInfo::from_buf_read(format!("processor\t: 0\n{lines}\n\n").as_bytes()).unwrap());
+        let name = |lines| {
+            from_cpu_info(&CpuInfo::from_buf_read(format!("processor\t: 0\n{lines}\n\n").as_bytes()).unwrap())
+        };
         assert_eq!(name("CPU implementer\t: 0x41\nCPU part\t: 0xd4f").unwrap(), "Arm Neoverse-V2");
         assert_eq!(name("CPU implementer\t: 0x61\nCPU part\t: 0x000").unwrap(), "Apple arm64, part 0x000");
         assert_eq!(name("model name\t: AMD EPYC").unwrap(), "AMD EPYC");

@@ -8,28 +8,12 @@ use super::*;
 use crate::memory::FullPolicy;
 use crate::{Delivery, SubscribeError, UnknownReason};
 
-#[derive(Default)]
-struct PartialLog(Mutex<Vec<Partial>>);
-
-impl Partials for PartialLog {
-    fn partial(&self, partial: &Partial) {
-        self.0.lock().push(partial.clone());
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
     let (children, queue, producer) = setup(Strategy::FailFast, [10, 1]).await;
-    let reported = Arc::new(PartialLog::default());
-    assert!(queue.report_partials(Arc::clone(&reported) as Arc<dyn Partials>));
     assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
     assert_eq!(outcome(&producer, "b").await, Outcome::Unknown(UnknownReason::Partial));
-    {
-        let reported = reported.0.lock();
-        let [partial] = &reported[..] else { panic!("reported {reported:?}") };
-        assert_eq!(partial.id.as_str(), "b");
-        assert!(partial.answers.acknowledged.contains(0) && partial.answers.rejected.contains(1));
-    }
+    assert_eq!(children.each_ref().map(|child| child.queue.statistics().accepted), [2, 1]);
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     let a = subscriber.recv().await.unwrap();
     assert_eq!(a.message().id.as_str(), "a");

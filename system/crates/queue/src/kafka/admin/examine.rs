@@ -116,7 +116,7 @@ pub(super) fn proof(config: &KafkaConfig, topic: &Settings, replicas: usize) -> 
 
 impl Admin {
     fn examine(mut self, share: Option<&ShareGroups>) -> Result<Findings, QueueError> {
-        let (limit, mut findings) = (self.config.connect_timeout(), Findings::of(BACKEND));
+        let (limit, mut findings) = (self.config.connect_timeout(), Findings::for_backend(BACKEND));
         let until = Instant::now() + limit;
         let found = self.find_topic(until)?;
         let cluster = self.probe.fetch_metadata(None, limit).map_err(|_| self.unreachable())?;

@@ -39,7 +39,8 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 type Offsets = BTreeMap<TopicPartition, u64>;
 
 impl Broker for Kafka {
-    const TERMS: Option<Terms> = Some(Terms { has_keys: true, commits: true, ..Terms::of("topic") });
+    const TERMS: Option<Terms> =
+        Some(Terms { has_keys: true, commits: true, ..Terms::for_destination("topic") });
 
     fn attach<'a>(config: &'a KafkaConfig, to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(Self::open_by(of_topic(config, to), |config, status| {

@@ -146,7 +146,6 @@ impl KafkaConfig {
     }
 
     /// Properties of a consumer that only reads metadata and offsets.
-    #[doc(hidden)]
     pub fn observer(&self) -> ClientConfig {
         let mut config = self.base(&OF_CONSUMER);
         config.set("enable.auto.commit", "false");

@@ -37,7 +37,7 @@ fn subscribe<T: Clone>(queue: &Memory<T>, group: &str) -> MemorySubscriber<T> {
 }
 
 fn take(subscriber: &mut MemorySubscriber<u32>) -> Option<u32> {
-    subscriber.try_receive().unwrap().map(|delivery| delivery.accept_into())
+    subscriber.try_receive().unwrap().map(|delivery| delivery.accepted())
 }
 
 #[test]
@@ -82,10 +82,6 @@ fn a_waiting_consumer_or_a_second_group_closes_the_buffer() {
     assert_eq!(send(&queue, 5), Ok(()));
     assert_eq!([(); 4].map(|()| take(&mut first)), [Some(3), Some(4), Some(5), None]);
     assert_eq!([(); 2].map(|()| take(&mut second)), [Some(5), None], "it came after the others");
-    drop(second);
-    assert!(queue.forget_group("second"));
-    assert_eq!(queue.shared.offer_contended(Some(6), Wake::Now), (None, Ok(())));
-    assert!(is_open(&queue), "there is one group again");
 }
 
 #[tokio::test]
@@ -132,7 +128,7 @@ fn threads_keep_the_order_of_each_and_the_bound() {
         }
         let mut next = [0; 3];
         for _ in 0..3 * EACH {
-            let (producer, item) = subscriber.receive_blocking().unwrap().accept_into();
+            let (producer, item) = subscriber.receive_blocking().unwrap().accepted();
             assert_eq!(item, next[producer]);
             next[producer] += 1;
             // Only now and then, because `depth` empties the buffer.

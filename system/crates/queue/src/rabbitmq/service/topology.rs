@@ -60,7 +60,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// From the queue's `arguments` and the `policy` that applies to it. The lower of two limits holds.
-    fn of(kind: &str, arguments: &Value, policy: &Value) -> Self {
+    fn from_arguments(kind: &str, arguments: &Value, policy: &Value) -> Self {
         let both = |name: &str| [&arguments[format!("x-{name}")], &policy[name]];
         let lowest = |name: &str| both(name).into_iter().filter_map(Value::as_u64).min();
         let overflows: Vec<&str> = both("overflow").into_iter().filter_map(Value::as_str).collect();
@@ -85,7 +85,7 @@ impl Queue {
 /// The object at `/api/KIND/VHOST/NAME` and `rest`; `None` unless the management API shows it.
 async fn shown(config: &RabbitmqConfig, kind: &str, name: &str, rest: &str) -> Option<Value> {
     let [vhost, name] = [&config.vhost, name].map(|name| utf8_percent_encode(name, NON_ALPHANUMERIC));
-    let route = Route::of(&config.address).ok()?;
+    let route = Route::from_setting(&config.address).ok()?;
     management::get(config, &route, &format!("{kind}/{vhost}/{name}{rest}")).await.ok()?
 }
 
@@ -177,7 +177,7 @@ pub(super) async fn queue(
             found = shown(config, "queues", name, "").await.unwrap_or(found);
         }
         let kind = found["type"].as_str().unwrap_or_default();
-        return Ok(Queue::of(kind, &found["arguments"], &found[POLICY]));
+        return Ok(Queue::from_arguments(kind, &found["arguments"], &found[POLICY]));
     }
     if other_product(&connection.properties).is_some() {
         return Ok(Queue::default());
@@ -225,7 +225,11 @@ async fn redeclare_queue(connection: &mut Connection, name: &str) -> Result<Opti
         }
     }
     let arguments = Value::from_iter(known);
-    Ok(Some(Queue::of(arguments["x-queue-type"].as_str().unwrap_or_default(), &arguments, &Value::Null)))
+    Ok(Some(Queue::from_arguments(
+        arguments["x-queue-type"].as_str().unwrap_or_default(),
+        &arguments,
+        &Value::Null,
+    )))
 }
 
 /// The value of a queue's argument, from the server's text for it.
@@ -293,7 +297,12 @@ mod tests {
     #[test]
     fn the_lower_limit_holds_and_one_that_refuses_drops_nothing() {
         let policy = json!({ "max-length": 5 });
-        assert_eq!(Queue::of("classic", &json!({ "x-max-length": 9 }), &policy).max_length, Some(5));
-        assert!(!Queue::of("quorum", &json!({ "x-overflow": "reject-publish" }), &policy).may_drop());
+        assert_eq!(
+            Queue::from_arguments("classic", &json!({ "x-max-length": 9 }), &policy).max_length,
+            Some(5)
+        );
+        assert!(
+            !Queue::from_arguments("quorum", &json!({ "x-overflow": "reject-publish" }), &policy).may_drop()
+        );
     }
 }

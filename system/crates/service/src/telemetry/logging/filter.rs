@@ -29,7 +29,7 @@ pub struct Asked {
 
 impl Asked {
     /// Interprets `text`. `name` is the variable or flag that it came from, for the warning.
-    pub fn of(name: &str, text: &str) -> Self {
+    pub fn from_text(name: &str, text: &str) -> Self {
         if text.trim().is_empty() {
             return Self { filter: DEFAULT.to_owned(), complaint: None };
         }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn the_public_paths_of_the_modules_select_their_crates() {
-        let filter = |text| Asked::of("RUST_LOG", text).filter;
+        let filter = |text| Asked::from_text("RUST_LOG", text).filter;
         assert_eq!(
             filter("warn,queuebench_system::kv::http=debug"),
             "warn,queuebench_system::kv::http=debug,queuebench_kv::http=debug"
@@ -99,7 +99,7 @@ mod tests {
             ("queuebench_kv", "info,queuebench_kv", true),
             ("queuebench_kv=inof", "info", true),
         ] {
-            let asked = Asked::of("RUST_LOG", text);
+            let asked = Asked::from_text("RUST_LOG", text);
             assert_eq!((asked.filter.as_str(), asked.complaint.is_some()), (filter, complains), "{text}");
         }
     }

@@ -64,7 +64,7 @@ impl ConsumerGroup {
         let input = admin.topic_partitions();
         let first_ends = ask_input(&admin, &input, Offset::End)?;
         let committed = await_committed(&admin, &group)?;
-        let members = Members::of(&admin, &group);
+        let members = Members::fetch(&admin, &group);
         let known = match members {
             Members::OfNewerType => {
                 repartitions(&admin, &group).map_err(|error| failed("asking for the topics", &error))?
@@ -147,7 +147,7 @@ fn ask_input(admin: &Admin, input: &[TopicPartition], which: Offset) -> Result<O
 impl Watch {
     fn look(&mut self) -> Result<GroupState, QueueError> {
         if self.members_asked.elapsed() >= MEMBERS_INTERVAL {
-            self.members = Members::of(&self.admin, &self.group);
+            self.members = Members::fetch(&self.admin, &self.group);
             add_new_partitions(&self.admin, &mut self.input);
             self.members_asked = Instant::now();
             self.admin.serve_events();

@@ -26,7 +26,7 @@ pub(super) enum Members {
 
 impl Members {
     /// This involves every broker.
-    pub(super) fn of(admin: &Admin, group: &str) -> Self {
+    pub(super) fn fetch(admin: &Admin, group: &str) -> Self {
         let Ok(list) = admin.probe.fetch_group_list(Some(group), ANSWER_WAIT) else {
             return Self::Unanswered;
         };

@@ -21,7 +21,7 @@ pub(super) fn find(admin: &Admin, group: &str) -> KafkaResult<Vec<Neighbour>> {
     let mut all = Vec::new();
     for topic in cluster.topics() {
         let name = topic.name();
-        let Some(detour) = Detour::of(name, &admin.config.topic, group) else { continue };
+        let Some(detour) = Detour::from_name(name, &admin.config.topic, group) else { continue };
         let partitions = Vec::from_iter(topic.partitions().iter().map(|one| (name.to_owned(), one.id())));
         let ends = ask_offsets(&admin.probe, &partitions, Offset::End)?;
         let group = if detour == Detour::Retries { reader_of(admin, name, group) } else { None };
@@ -39,7 +39,7 @@ pub(super) fn reader_of(admin: &Admin, topic: &str, relative: &str) -> Option<St
     let mut relatives =
         list.groups().iter().filter(|group| group.name().contains(relative)).take(DESCRIBED_MAX);
     let is_described_so = |group: &&GroupInfo| {
-        Members::of(admin, group.name()).assigned().iter().any(|(name, _)| name == topic)
+        Members::fetch(admin, group.name()).assigned().iter().any(|(name, _)| name == topic)
     };
     let is_listed_so = |group: &&GroupInfo| {
         group.state() == "Stable" && {

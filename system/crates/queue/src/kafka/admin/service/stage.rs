@@ -31,7 +31,7 @@ impl Stage {
         admin.await_partitions()?;
         let topic = &admin.config.topic;
         let has_offset = await_committed(&admin, &group)?.keys().any(|(name, _)| name == topic);
-        let may_read = match Members::of(&admin, &group) {
+        let may_read = match Members::fetch(&admin, &group) {
             // Its members have no partitions while it rebalances.
             Members::Consumers { count: 1.., assigned } => {
                 assigned.is_empty() || assigned.iter().any(|(name, _)| name == topic)

@@ -9,10 +9,10 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::CopyWatcher;
 use super::health::{Health, Plan};
 use super::marks::Mark;
 use super::strategy::{ChildOutcomes, Strategy};
-use super::{CopyWatcher, Partial, Partials};
 use crate::counters::Counters;
 use crate::message::MessageId;
 use crate::slot_pool::{SlotPool, split, token_of};
@@ -55,12 +55,12 @@ struct Notifications {
     outcome: Option<(Token, Outcome)>,
     is_too_large_for_some: bool,
     /// The message, once every child has answered.
-    answered: Option<(Token, MessageId, ChildOutcomes)>,
+    answered: Option<(MessageId, ChildOutcomes)>,
     freed: Option<u32>,
     settled: bool,
 }
 
-pub(super) struct Table {
+pub(super) struct InFlightTable {
     slots: Mutex<Slots>,
     pool: SlotPool,
     /// Notified when no message is undecided.
@@ -77,11 +77,10 @@ pub(super) struct TableContext {
     /// Counts logical messages. `deduplicated` counts the copies that are dropped or held beside the delivered one.
     pub(super) counters: Arc<Counters>,
     pub(super) health: Arc<Health>,
-    pub(super) partials: Arc<OnceLock<Arc<dyn Partials>>>,
     pub(super) watcher: Arc<OnceLock<Arc<dyn CopyWatcher>>>,
 }
 
-impl Table {
+impl InFlightTable {
     pub(super) fn new(slots: u32, context: TableContext, completions: Arc<dyn Completions>) -> Self {
         Self {
             slots: Mutex::new(Slots {
@@ -216,8 +215,7 @@ impl Table {
                 && message.answers.is_too_large_for_some();
         }
         if message.answers.pending.is_empty() {
-            notifications.answered =
-                entry.message.take().map(|message| (message.token, message.id, message.answers));
+            notifications.answered = entry.message.take().map(|message| (message.id, message.answers));
             notifications.freed = Some(index);
         }
         Some((result, notifications))
@@ -235,16 +233,12 @@ impl Table {
                 self.completions.complete(token, outcome);
             }
         }
-        if let (Some((_, id, answers)), Some(watcher)) = (&notifications.answered, self.context.watcher.get())
-        {
-            watcher.stored(id, answers.acknowledged);
-        }
-        if let Some((token, id, answers)) = notifications.answered
-            && answers.is_partial()
-        {
-            self.context.counters.partial.fetch_add(1, Relaxed);
-            if let Some(partials) = self.context.partials.get() {
-                partials.partial(&Partial { token, id, answers });
+        if let Some((id, answers)) = &notifications.answered {
+            if let Some(watcher) = self.context.watcher.get() {
+                watcher.stored(id, answers.acknowledged);
+            }
+            if answers.is_partial() {
+                self.context.counters.partial.fetch_add(1, Relaxed);
             }
         }
         if notifications.settled {
