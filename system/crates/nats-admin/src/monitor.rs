@@ -5,13 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use queuebench_http::Request;
 use serde_json::Value;
+use url::Url;
 
 use crate::Answer;
 
 /// JetStream's page of the monitoring port at `url`. The server's settings are under `config`.
 pub fn jetstream_page(url: &str, limit: Duration) -> Answer<'_, Value> {
     Box::pin(async move {
-        let page = tokio::time::timeout(limit, get(url, "/jsz?config=1"))
+        // The error does not quote the text, which may hold a password.
+        let server = host_and_port(url).ok_or("must look like http://host:port")?;
+        let page = tokio::time::timeout(limit, get(&server, "/jsz?config=1"))
             .await
             .map_err(|_| format!("{url} did not answer within {limit:?}"))?
             .map_err(|reason| format!("{url}: {reason}"))?;
@@ -19,11 +22,17 @@ pub fn jetstream_page(url: &str, limit: Duration) -> Answer<'_, Value> {
     })
 }
 
-async fn get(url: &str, path: &str) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
-    let authority = url
-        .strip_prefix("http://")
-        .map(|rest| rest.trim_end_matches('/'))
-        .filter(|rest| rest.contains(':') && !rest.contains('/'))
-        .ok_or("must look like http://host:port")?;
-    Ok(Request::new("GET", authority, path).send().await?.success()?)
+/// `None` unless `text` is an `http://` URL without a log-in, a path and a query.
+fn host_and_port(text: &str) -> Option<String> {
+    let url = Url::parse(text).ok()?;
+    let has_login = !url.username().is_empty() || url.password().is_some();
+    let has_path = !url.path().trim_matches('/').is_empty();
+    if url.scheme() != "http" || has_login || has_path || url.query().is_some() {
+        return None;
+    }
+    Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?))
+}
+
+async fn get(server: &str, path: &str) -> std::io::Result<Bytes> {
+    Request::new("GET", server, path).send().await?.success()
 }

@@ -1,13 +1,14 @@
 //! Parses comma-separated server addresses. An address may carry credentials, which only the server may see.
-
-use std::net::IpAddr;
+//!
+//! The `url` crate parses each host ([`Endpoint`]). The list, the log-in and the parameters are cut off here, because it
+//! would misread them: a password may hold `/`, `?` or `#` without an encoding, and to libpq a `+` is no space.
 
 use percent_encoding::percent_decode_str;
 
-use crate::secret::Secret;
-
+mod endpoint;
 mod parts;
 
+pub use endpoint::Endpoint;
 pub use parts::Address;
 
 /// Splits a comma-separated list of addresses.
@@ -33,10 +34,10 @@ fn is_whole(before: &str, after: &str) -> bool {
     if !without_scheme.any(|part| part.contains('@')) {
         return true;
     }
-    let (_, rest) = split_scheme(before.trim());
-    let Some((login, host)) = rest.rsplit_once('@') else { return false };
-    let port = host.trim_end_matches('/').rsplit_once(':').map_or("", |(_, port)| port);
-    port.parse::<u16>().is_ok() || after.trim_start().starts_with(&format!("{login}@"))
+    let Pieces { login: Some(login), place, .. } = Pieces::cut(before.trim()) else { return false };
+    let (_, port) = Address::name_and_port(place.trim_end_matches('/'));
+    let ends_in_port = port.is_some_and(|port| port.parse::<u16>().is_ok());
+    ends_in_port || after.trim_start().starts_with(&format!("{login}@"))
 }
 
 /// Splits an address into its scheme, such as `nats://`, and the rest. The scheme is empty if there is none.
@@ -44,56 +45,54 @@ pub fn split_scheme(address: &str) -> (&str, &str) {
     address.split_at(address.find("://").map_or(0, |scheme| scheme + 3))
 }
 
-/// A parsed address: the credentials and the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Url {
-    /// Without `://`; empty where there is none.
-    pub scheme: String,
-    /// Everything after the credentials: host, port and path.
-    pub place: String,
-    /// The user name.
-    pub user: Option<String>,
-    /// The password.
-    pub password: Option<Secret>,
+/// The pieces of `scheme://login@place`, as they are written. Only the place is required.
+pub(crate) struct Pieces<'a> {
+    /// With its `://`; empty if there is none.
+    pub(crate) scheme: &'a str,
+    /// `user:password`, a user, or a token.
+    pub(crate) login: Option<&'a str>,
+    /// Host, port and path.
+    pub(crate) place: &'a str,
 }
 
-impl Url {
-    /// Parses `scheme://user:password@place`. Only the place is required.
-    pub fn read(address: &str) -> Self {
-        let plain = |text: &str| {
-            let text = percent_decode_str(text).decode_utf8_lossy().into_owned();
-            Some(text).filter(|text| !text.is_empty())
-        };
-        let (scheme, rest) = split_scheme(address.trim());
-        let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        Self {
-            scheme: scheme.trim_end_matches("://").to_owned(),
-            place: place.to_owned(),
-            user: plain(user),
-            password: plain(password).map(Secret::new),
+impl<'a> Pieces<'a> {
+    /// The last `@` ends the log-in, so a password may contain others.
+    pub(crate) fn cut(address: &'a str) -> Self {
+        let (scheme, rest) = split_scheme(address);
+        match rest.rsplit_once('@') {
+            Some((login, place)) => Self { scheme, login: Some(login), place },
+            None => Self { scheme, login: None, place: rest },
         }
     }
+
+    /// The place without its path.
+    fn host_and_port(&self) -> &'a str {
+        self.place.split('/').next().unwrap_or_default()
+    }
+}
+
+/// Undoes the percent-encoding of a part of an address.
+pub(crate) fn decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// The first remote host in a list of addresses. Local sockets and loopback addresses count as this machine.
 pub fn elsewhere(addresses: &str) -> Option<&str> {
-    split(parts::split_query(addresses).0).into_iter().find_map(|address| {
-        let (scheme, rest) = split_scheme(address);
-        if matches!(scheme, "unix://" | "npipe://" | "fd://") || rest.starts_with(['/', '%']) {
-            return None;
-        }
-        let (_, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let host = place.split('/').next().unwrap_or_default();
-        let name = match host.strip_prefix('[') {
-            Some(address) => address.split(']').next().unwrap_or_default(),
-            None => host.split(':').next().unwrap_or_default(),
+    let (addresses, _) = parts::split_query(addresses);
+    for address in split(addresses) {
+        let pieces = Pieces::cut(address);
+        let is_socket =
+            matches!(pieces.scheme, "unix://" | "npipe://" | "fd://") || pieces.place.starts_with(['/', '%']);
+        let host = pieces.host_and_port();
+        let is_local = match Endpoint::parse(host) {
+            Ok(endpoint) => endpoint.is_local(),
+            Err(error) => error == url::ParseError::EmptyHost,
         };
-        let is_here = name.is_empty()
-            || name == "localhost"
-            || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        (!is_here).then_some(host)
-    })
+        if !is_socket && !is_local {
+            return Some(host);
+        }
+    }
+    None
 }
 
 /// The addresses with their credentials masked, for messages and records.
@@ -102,17 +101,20 @@ pub fn without_login(addresses: &str) -> String {
         return shown;
     }
     let (addresses, query) = parts::split_query(addresses);
-    let hide = |address: &str| {
-        let (scheme, rest) = split_scheme(address);
-        rest.rsplit_once('@').map_or_else(|| address.to_owned(), |(_, host)| format!("{scheme}…@{host}"))
-    };
-    let shown = split(addresses).into_iter().map(hide).collect::<Vec<_>>().join(",");
+    let mut shown = Vec::new();
+    for address in split(addresses) {
+        let Pieces { scheme, login, place } = Pieces::cut(address);
+        let mask = if login.is_some() { "…@" } else { "" };
+        shown.push(format!("{scheme}{mask}{place}"));
+    }
+    let shown = shown.join(",");
     if query.is_empty() { shown } else { format!("{shown}?{}", parts::shown_query(query)) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secret::Secret;
 
     #[test]
     fn a_remote_host_is_detected() {
@@ -121,6 +123,7 @@ mod tests {
             ("/run/podman/podman.sock", None),
             ("tcp://127.0.0.1:2375", None),
             ("tcp://[::1]:2375", None),
+            ("tcp://:2375", None),
             ("http://localhost:2375/", None),
             ("tcp://192.0.2.7:2376", Some("192.0.2.7:2376")),
             ("ssh://me@builder.example", Some("builder.example")),
@@ -133,11 +136,24 @@ mod tests {
 
     #[test]
     fn an_address_may_hold_credentials() {
-        let url = Url::read("rediss://me:p%40ss@host:1/2");
-        assert_eq!((url.scheme.as_str(), url.place.as_str()), ("rediss", "host:1/2"));
-        assert_eq!((url.user.as_deref(), url.password), (Some("me"), Some(Secret::new("p@ss"))));
-        assert_eq!(Url::read("host:1"), Url { place: "host:1".to_owned(), ..Url::default() });
-        assert_eq!(Url::read("redis://:secret@host").password, Some(Secret::new("secret")));
+        let address = Address::read("rediss://me:p%40ss@host:1/2").unwrap();
+        assert_eq!((address.scheme.as_str(), address.to_string().as_str()), ("rediss", "host:1/2"));
+        assert_eq!((address.user.as_deref(), address.password), (Some("me"), Some(Secret::new("p@ss"))));
+        let bare = Address { hosts: vec!["host:1".to_owned()], ..Address::default() };
+        assert_eq!(Address::read("host:1"), Ok(bare));
+        let address = Address::read("redis://:secret@host").unwrap();
+        assert_eq!((address.user, address.password), (None, Some(Secret::new("secret"))));
+    }
+
+    #[test]
+    fn a_setting_takes_every_form_of_a_server_and_names_what_is_none() {
+        for good in ["a:1,b:2", "[::1]:1", "::1:1", "/run/db.sock", "%2Frun%2Fdb:5432", ":1?hostaddr=::1"] {
+            assert!(Address::from_setting(good).is_ok(), "{good}");
+        }
+        for wrong in ["a", "a:1,b", "a:65536", "a b:1", "hunter2:hunter2:1"] {
+            let error = Address::from_setting(wrong).unwrap_err();
+            assert!(error.starts_with("must be host:port") && !error.contains("hunter2"), "{wrong}: {error}");
+        }
     }
 
     #[test]

@@ -14,8 +14,9 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore};
+use url::Host;
 
-use crate::address::Address;
+use crate::address::{Address, Endpoint};
 
 mod read_room;
 pub(crate) mod trust;
@@ -88,9 +89,11 @@ impl Tls {
         address: &str,
         verify: Verify,
     ) -> io::Result<Box<TlsStream<TcpStream>>> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let name = match Endpoint::parse(address).map_err(io::Error::other)?.host {
+            Host::Domain(name) => ServerName::try_from(name).map_err(io::Error::other)?,
+            Host::Ipv4(address) => ServerName::IpAddress(address.into()),
+            Host::Ipv6(address) => ServerName::IpAddress(address.into()),
+        };
         let connector = TlsConnector::from(Arc::new(self.client(verify)?));
         // Report a rejected certificate as invalid input: that is the only error that callers do not retry.
         let secured = connector.connect(name, stream).await.map_err(|error| match error.kind() {

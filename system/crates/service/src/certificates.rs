@@ -232,6 +232,7 @@ impl Files {
             rustls::Error::InconsistentKeys(_) => {
                 fault(&self.key, &format!("not the key of the certificate in {}", self.chain.display()))
             }
+            rustls::Error::InvalidCertificate(_) => fault(&self.chain, &"not a certificate"),
             other => fault(&self.key, &other),
         })?;
         Ok(Loaded { key: Arc::new(key), ends })
@@ -242,31 +243,18 @@ fn fault(path: &Path, reason: &dyn std::fmt::Display) -> CertificateError {
     CertificateError(format!("{}: {reason}", path.display()))
 }
 
-/// A certificate's expiry, taken from the error of verifying it at the latest possible time.
+/// A certificate's expiry; `None` if it cannot be parsed.
 fn ends(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
-    let parsed = ParsedCertificate::try_from(certificate).ok()?;
-    let late = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    match verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], late, &[]) {
-        Err(rustls::Error::InvalidCertificate(Fault::ExpiredContext { not_after, .. })) => {
-            UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
-        }
-        _ => None,
-    }
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let seconds = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
+    UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
 /// Formats a time as a UTC date, such as 2026-12-24.
-pub fn date(time: SystemTime) -> String {
-    let days = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
-    // Years that begin in March have their leap day at the end; 719,468 days lead back to the year 0.
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = era * 400 + year + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}")
+fn date(time: SystemTime) -> String {
+    // A certificate without an end expires on 9999-12-31, which a `jiff::Timestamp` cannot hold.
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    jiff::civil::date(1970, 1, 1).saturating_add(since_epoch).to_string()
 }
 
 #[cfg(test)]
@@ -280,6 +268,7 @@ mod tests {
             (951_782_400, "2000-02-29"),
             (1_735_689_599, "2024-12-31"),
             (4_107_542_400, "2100-03-01"),
+            (253_402_300_799, "9999-12-31"),
         ] {
             assert_eq!(date(UNIX_EPOCH + Duration::from_secs(seconds)), day);
         }

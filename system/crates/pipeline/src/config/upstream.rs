@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use queuebench_queue::address;
 use serde::Deserialize;
 
 use super::{ConfigError, Resolver};
@@ -54,16 +55,17 @@ impl UpstreamConfig {
 
     /// Rejects `https://` URLs. A malformed URL passes and fails each request instead, as existing clients expect.
     pub(super) fn validate(&self, name: &'static str) -> Result<(), ConfigError> {
-        let is_encrypted =
-            |url: &str| url.trim().get(..8).is_some_and(|s| s.eq_ignore_ascii_case("https://"));
-        match self.url.split(',').find(|url| is_encrypted(url)) {
-            None => Ok(()),
-            Some(url) => Err(ConfigError::Value {
-                name,
-                value: url.trim().to_owned(),
-                wanted: "an http:// URL, since the services do not use TLS internally",
-            }),
+        for url in address::split(&self.url) {
+            let (scheme, _) = address::split_scheme(url);
+            if scheme.eq_ignore_ascii_case("https://") {
+                return Err(ConfigError::Value {
+                    name,
+                    value: address::without_login(url),
+                    wanted: "an http:// URL, since the services do not use TLS internally",
+                });
+            }
         }
+        Ok(())
     }
 
     pub(crate) fn resolve_interval(&self) -> Duration {
@@ -83,5 +85,17 @@ impl UpstreamConfig {
             failures: self.breaker_failures.max(1),
             cool_down: Duration::from_millis(self.breaker_cool_down_ms),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_refusal_of_tls_shows_no_password() {
+        let config = UpstreamConfig::to("http://a:1, HTTPS://me:hunter,2@b:1");
+        let error = config.validate("URL").unwrap_err().to_string();
+        assert!(error.contains("HTTPS://…@b:1") && !error.contains("hunter"), "{error}");
     }
 }

@@ -1,19 +1,17 @@
 //! An address taken apart: scheme, log-in, hosts, path and parameters.
-//!
-//! The `url` crate does not serve here. It refuses a list of hosts and a log-in without a host, and reads `+` in a query
-//! as a space. libpq does none of these.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::{Url, split};
+use super::{Endpoint, Pieces, decoded, split};
 use crate::secret::Secret;
 
 const IN_VALUE: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'=').add(b'?').add(b'@').add(b',');
 const IN_PLACE: &AsciiSet = &IN_VALUE.add(b'/');
 const HIDDEN: &str = "***";
+const WANT_HOSTS: &str = "must be host:port, or several with commas between them";
 
 /// All parts are decoded. `Display` gives `hosts/path?parameters`, without scheme, log-in and secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -34,16 +32,24 @@ impl Address {
             return Ok(Self { hosts: vec![String::new()], parameters: pairs(text)?, ..Self::default() });
         }
         let (urls, query) = split_query(text.trim());
-        let (mut this, mut scheme) = (Self::default(), None);
-        for url in split(urls).into_iter().map(Url::read) {
+        let mut this = Self::default();
+        let mut scheme = None;
+        for url in split(urls) {
+            let pieces = Pieces::cut(url);
+            let own_scheme = pieces.scheme.trim_end_matches("://");
             let is_socket =
-                url.place.starts_with('/') && (url.scheme.is_empty() || url.scheme.ends_with("unix"));
-            let (host, path) = url.place.split_once('/').filter(|_| !is_socket).unwrap_or((&url.place, ""));
+                pieces.place.starts_with('/') && (own_scheme.is_empty() || own_scheme.ends_with("unix"));
+            let (host, path) = match pieces.place.split_once('/') {
+                Some(host_and_path) if !is_socket => host_and_path,
+                _ => (pieces.place, ""),
+            };
+            let login = pieces.login.unwrap_or_default();
+            let (user, password) = login.split_once(':').unwrap_or((login, ""));
             this.hosts.push(decoded(host));
-            agree(&mut this.path, Some(decoded(path)).filter(|path| !path.is_empty()))?;
-            agree(&mut scheme, Some(url.scheme.to_lowercase()).filter(|scheme| !scheme.is_empty()))?;
-            agree(&mut this.user, url.user)?;
-            agree(&mut this.password, url.password)?;
+            agree(&mut this.path, unless_empty(decoded(path)))?;
+            agree(&mut scheme, unless_empty(own_scheme.to_lowercase()))?;
+            agree(&mut this.user, unless_empty(decoded(user)))?;
+            agree(&mut this.password, unless_empty(decoded(password)).map(Secret::new))?;
         }
         this.scheme = scheme.unwrap_or_default();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -59,15 +65,17 @@ impl Address {
     }
 
     /// Reads the `address` of a backend's settings, which has only hosts and parameters.
-    pub fn of_setting(text: &str) -> Result<Self, String> {
+    pub fn from_setting(text: &str) -> Result<Self, String> {
         let this = Self::read(text)?;
         let has_secret = this.parameters.iter().any(|(name, value)| is_secret(name) && value != HIDDEN);
         if has_secret || this.user.is_some() || this.password.is_some() {
             return Err("must not contain a password, which would be shown: set `password`".to_owned());
         }
-        let is_whole = |host: &String| host.starts_with('/') || port_of(host).is_some_and(is_port);
-        if !this.scheme.is_empty() || this.path.is_some() || !this.hosts.iter().all(is_whole) {
-            return Err("must be host:port, or several with commas between them".to_owned());
+        if !this.scheme.is_empty() || this.path.is_some() {
+            return Err(WANT_HOSTS.to_owned());
+        }
+        for host in &this.hosts {
+            check_host(host)?;
         }
         Ok(this)
     }
@@ -77,7 +85,7 @@ impl Address {
         let (place, query) = text.split_at(text.find('?').unwrap_or(text.len()));
         match place.split_once('/') {
             Some((hosts, path)) if !hosts.is_empty() => {
-                (format!("{hosts}{query}"), Some(decoded(path)).filter(|path| !path.is_empty()))
+                (format!("{hosts}{query}"), unless_empty(decoded(path)))
             }
             _ => (text.to_owned(), None),
         }
@@ -89,9 +97,11 @@ impl Address {
 
     /// A parameter that must be one of `words`.
     pub fn word(&self, name: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
-        let find = |value: &str| words.iter().copied().find(|word| word.eq_ignore_ascii_case(value));
-        let wrong = || format!("`{name}` must be one of {}", words.join(", "));
-        self.get(name).map(|value| find(value).ok_or_else(wrong)).transpose()
+        let Some(value) = self.get(name) else { return Ok(None) };
+        match words.iter().find(|word| word.eq_ignore_ascii_case(value)) {
+            Some(word) => Ok(Some(word)),
+            None => Err(format!("`{name}` must be one of {}", words.join(", "))),
+        }
     }
 
     /// A parameter that must be a number.
@@ -159,8 +169,23 @@ fn agree<T: PartialEq>(known: &mut Option<T>, new: Option<T>) -> Result<(), Stri
     Ok(())
 }
 
-fn decoded(text: &str) -> String {
-    percent_decode_str(text).decode_utf8_lossy().into_owned()
+fn unless_empty(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
+}
+
+/// Accepts the path of a socket, or a host with a port.
+fn check_host(host: &str) -> Result<(), String> {
+    if host.starts_with('/') {
+        return Ok(());
+    }
+    if !port_of(host).is_some_and(is_port) {
+        return Err(WANT_HOSTS.to_owned());
+    }
+    match Endpoint::parse(host) {
+        // libpq's parameter `hostaddr` may stand for the name.
+        Ok(_) | Err(url::ParseError::EmptyHost) => Ok(()),
+        Err(error) => Err(format!("{WANT_HOSTS}: {error}")),
+    }
 }
 
 fn port_of(host: &str) -> Option<&str> {
@@ -178,30 +203,38 @@ fn is_secret(name: &str) -> bool {
 
 /// Splits off the query. A `?` in a password that is not encoded does not begin one.
 pub(super) fn split_query(text: &str) -> (&str, &str) {
-    let mut splits = text.match_indices('?').map(|(at, _)| (&text[..at], &text[at + 1..]));
-    let is_query = |(before, after): &(&str, &str)| {
-        let place = super::split_scheme(before).1.rsplit('@').next().unwrap_or_default();
-        let ends_in_host = port_of(place.split('/').next().unwrap_or_default()).is_none_or(is_port);
-        after.split_once('@').is_none_or(|(pairs, _)| pairs.contains('=') && ends_in_host)
-    };
-    splits.find(is_query).unwrap_or((text, ""))
+    for (at, _) in text.match_indices('?') {
+        let before = &text[..at];
+        let after = &text[at + 1..];
+        let ends_in_host = port_of(Pieces::cut(before).host_and_port()).is_none_or(is_port);
+        if after.split_once('@').is_none_or(|(pairs, _)| pairs.contains('=') && ends_in_host) {
+            return (before, after);
+        }
+    }
+    (text, "")
 }
 
 /// A query with its secrets masked.
 pub(super) fn shown_query(query: &str) -> String {
-    let show = |pair: &str| match pair.split_once('=') {
+    query.split('&').map(shown_parameter).collect::<Vec<_>>().join("&")
+}
+
+fn shown_parameter(pair: &str) -> String {
+    match pair.split_once('=') {
         Some((name, _)) if is_secret(&decoded(name)) => format!("{name}={HIDDEN}"),
         // The next URL of a list, or a URL as a value, may have a log-in.
         Some((name, value)) if value.contains('@') && value.contains(':') => format!("{name}={HIDDEN}"),
         Some(_) => pair.to_owned(),
         None => HIDDEN.to_owned(),
-    };
-    query.split('&').map(show).collect::<Vec<_>>().join("&")
+    }
 }
 
 /// libpq's pairs with their secrets masked; `None` if `text` has another form.
 pub(super) fn shown_pairs(text: &str) -> Option<String> {
-    is_pairs(text).then(|| match Address::read(text) {
+    if !is_pairs(text) {
+        return None;
+    }
+    Some(match Address::read(text) {
         Ok(address) if address.parameters.keys().any(|name| is_secret(name)) => address.to_string(),
         Ok(_) => text.to_owned(),
         Err(_) => HIDDEN.to_owned(),
@@ -209,9 +242,10 @@ pub(super) fn shown_pairs(text: &str) -> Option<String> {
 }
 
 fn is_pairs(text: &str) -> bool {
-    let is_key = |key: &str| key.trim().chars().all(|c| c.is_ascii_lowercase() || c == '_');
+    let Some((key, rest)) = text.split_once('=') else { return false };
+    let is_key = key.trim().chars().all(|c| c.is_ascii_lowercase() || c == '_');
     // A token in Base64 may end in `=`.
-    text.split_once('=').is_some_and(|(key, rest)| is_key(key) && !rest.starts_with(['=', '@']))
+    is_key && !rest.starts_with(['=', '@'])
 }
 
 /// Reads `key=value key='a value'`. A backslash protects the next character.
@@ -221,7 +255,8 @@ fn pairs(mut text: &str) -> Result<BTreeMap<String, String>, String> {
         let pair = text.split_once('=').filter(|(key, _)| !key.trim().contains(' '));
         let (key, rest) = pair.ok_or("a key has no value; want key=value")?;
         let quoted = rest.trim_start().strip_prefix('\'');
-        let (mut rest, mut value) = (quoted.unwrap_or(rest.trim_start()).chars(), String::new());
+        let mut rest = quoted.unwrap_or(rest.trim_start()).chars();
+        let mut value = String::new();
         loop {
             match rest.next() {
                 None if quoted.is_some() => return Err("a value lacks its closing quote".to_owned()),

@@ -2,32 +2,34 @@
 //!
 //! Errors and logs show addresses, so the credentials are removed first.
 
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{NatsAuth, Secret};
-use crate::address::{split, split_scheme};
+use crate::address::{Pieces, decoded, split, split_scheme};
 
 /// Splits comma-separated addresses and removes their credentials. Also returns the first credentials found, which all
 /// servers of a cluster share.
 pub fn take_login(urls: &str) -> (Vec<String>, Option<NatsAuth>) {
     let mut auth = None;
-    let servers = split(urls).into_iter().map(|url| {
-        let (scheme, rest) = split_scheme(url);
-        let Some((login, host)) = rest.rsplit_once('@') else { return url.to_owned() };
-        auth = auth.take().or_else(|| read(login));
-        format!("{scheme}{host}")
-    });
-    let servers = servers.collect();
+    let mut servers = Vec::new();
+    for url in split(urls) {
+        let Pieces { scheme, login, place } = Pieces::cut(url);
+        if auth.is_none() {
+            auth = login.and_then(read);
+        }
+        servers.push(format!("{scheme}{place}"));
+    }
     (servers, auth)
 }
 
 /// Adds credentials to the addresses, for a program that reads them only from there. Adds nothing for a credentials
 /// file or an nkey, which an address cannot carry.
 pub fn with_login(urls: &str, auth: &NatsAuth) -> String {
-    let coded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let login = match auth {
-        NatsAuth::UserPassword { user, password } => format!("{}:{}@", coded(user), coded(password.reveal())),
-        NatsAuth::Token(token) => format!("{}@", coded(token.reveal())),
+        NatsAuth::UserPassword { user, password } => {
+            format!("{}:{}@", encoded(user), encoded(password.reveal()))
+        }
+        NatsAuth::Token(token) => format!("{}@", encoded(token.reveal())),
         NatsAuth::NkeySeed(_) | NatsAuth::CredentialsFile(_) => String::new(),
     };
     let urls = urls.split(',').map(|url| {
@@ -37,14 +39,17 @@ pub fn with_login(urls: &str, auth: &NatsAuth) -> String {
     urls.collect::<Vec<_>>().join(",")
 }
 
+fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
 fn read(login: &str) -> Option<NatsAuth> {
-    let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
     match login.split_once(':') {
         Some((user, password)) => {
-            Some(NatsAuth::UserPassword { user: plain(user), password: Secret::new(plain(password)) })
+            Some(NatsAuth::UserPassword { user: decoded(user), password: Secret::new(decoded(password)) })
         }
         None if login.is_empty() => None,
-        None => Some(NatsAuth::Token(Secret::new(plain(login)))),
+        None => Some(NatsAuth::Token(Secret::new(decoded(login)))),
     }
 }
 

@@ -115,7 +115,7 @@ impl Route {
     }
 
     pub(super) fn from_config(config: &PostgresConfig) -> Result<Self, String> {
-        let address = Address::of_setting(&config.address)?;
+        let address = Address::from_setting(&config.address)?;
         if let Some(name) = UNSUPPORTED.iter().find(|name| address.get(name).is_some()) {
             return Err(format!("the parameter `{name}` is not supported; leave it out"));
         }

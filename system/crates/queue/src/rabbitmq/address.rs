@@ -43,7 +43,7 @@ pub(super) struct Route {
 
 impl Route {
     pub(super) fn from_setting(setting: &str) -> Result<Self, String> {
-        let address = Address::of_setting(setting)?;
+        let address = Address::from_setting(setting)?;
         if address.hosts.iter().any(|host| host.starts_with('/')) {
             return Err("RabbitMQ has no Unix socket; want host:port".to_owned());
         }

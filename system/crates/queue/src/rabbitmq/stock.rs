@@ -57,12 +57,12 @@ impl Session {
 }
 
 fn uri(node: &str, route: &Route, config: &RabbitmqConfig) -> Option<AMQPUri> {
-    let (host, port) = node.rsplit_once(':')?;
+    let endpoint = crate::address::Endpoint::parse(node).ok()?;
     Some(AMQPUri {
         authority: AMQPAuthority {
             userinfo: AMQPUserInfo { username: config.user.clone(), password: config.password().to_owned() },
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port: port.parse().ok()?,
+            host: endpoint.name.to_owned(),
+            port: endpoint.port?,
         },
         vhost: config.vhost.clone(),
         query: AMQPQueryString {

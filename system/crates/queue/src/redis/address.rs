@@ -31,13 +31,13 @@ pub fn read_address(text: &str) -> Result<Address, String> {
         return Err("the database must be a number, as in redis://host/3".to_owned());
     }
     address.complete_hosts(6379);
-    of_setting(&Address::without_path(&address.to_string()).0)?;
+    from_setting(&Address::without_path(&address.to_string()).0)?;
     Ok(address)
 }
 
 /// Reads the setting `address`, and how strictly it wants a certificate checked.
-pub(super) fn of_setting(text: &str) -> Result<(Address, Verify), String> {
-    let address = Address::of_setting(text)?;
+pub(super) fn from_setting(text: &str) -> Result<(Address, Verify), String> {
+    let address = Address::from_setting(text)?;
     let verify =
         match address.word(VERIFY, &["none", "optional", "required", "cert_none", "cert_required"])? {
             Some("none" | "cert_none") => Verify::Nothing,

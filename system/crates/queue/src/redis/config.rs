@@ -74,7 +74,7 @@ impl RedisConfig {
     /// # Errors
     /// [`QueueError::Setting`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), QueueError> {
-        super::address::of_setting(&self.address).map_err(|reason| setting("address", &reason))?;
+        super::address::from_setting(&self.address).map_err(|reason| setting("address", &reason))?;
         if self.user.is_some() && self.password.is_none() {
             return Err(setting("password", "is required when `user` is set"));
         }

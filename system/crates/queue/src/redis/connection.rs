@@ -132,7 +132,7 @@ impl Connection {
 
     /// Takes the first host that is no replica. If only replicas answer, it takes one, whose refusals then say why.
     async fn connect_to_any(config: &RedisConfig) -> Result<Self, ConnectionError> {
-        let hosts = address::of_setting(&config.address).map_err(wire::invalid)?.0.hosts;
+        let hosts = address::from_setting(&config.address).map_err(wire::invalid)?.0.hosts;
         let share = Duration::from_millis(config.answer_timeout_ms / hosts.len() as u64);
         let has_choice = hosts.len() > 1;
         let (mut replica, mut failure) = (None, None);
@@ -209,7 +209,7 @@ impl Connection {
 
     /// Connects to this very node, and logs in.
     pub(super) async fn handshake(host: &str, config: &RedisConfig) -> Result<Self, ConnectionError> {
-        let (address, verify) = address::of_setting(&config.address).map_err(wire::invalid)?;
+        let (address, verify) = address::from_setting(&config.address).map_err(wire::invalid)?;
         let stream: Box<dyn Stream> = match config.tls.clone() {
             _ if host.starts_with('/') => wire::connect_local(host).await?,
             Some(tls) => {

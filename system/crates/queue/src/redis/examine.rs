@@ -62,7 +62,7 @@ async fn examine(config: Arc<RedisConfig>) -> Result<Findings, QueueError> {
     } else if !findings.version(field("valkey_version").or(field("redis_version")), OLDEST) {
         return Ok(findings);
     }
-    let (given, _) = address::of_setting(&config.address).map_err(|reason| failed(&reason))?;
+    let (given, _) = address::from_setting(&config.address).map_err(|reason| failed(&reason))?;
     let of_tls = [&address::TLS_FILES[..], &[address::VERIFY]].concat();
     findings.parameters(&given, if config.tls.is_some() { &of_tls } else { &[] });
     durability(&control, &config, &mut findings).await?;

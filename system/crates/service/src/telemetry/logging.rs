@@ -21,6 +21,7 @@ use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
+use url::{Position, Url};
 
 pub mod filter;
 mod repeats;
@@ -122,13 +123,20 @@ pub const TRACE_TARGET: &str = "queuebench::trace";
 /// # Errors
 /// When the exporter cannot be built.
 pub fn provider(name: &'static str, endpoint: &str) -> Result<SdkTracerProvider, LoggingError> {
-    if endpoint.get(..8).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https://")) {
-        return Err(LoggingError::Encrypted(endpoint.to_owned()));
+    let mut shown = endpoint.to_owned();
+    // The exporter refuses what is no URL.
+    if let Ok(url) = Url::parse(endpoint) {
+        if !url.username().is_empty() || url.password().is_some() {
+            shown = format!("{}://…@{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPort]);
+        }
+        if url.scheme() == "https" {
+            return Err(LoggingError::Encrypted(shown));
+        }
     }
     let exporter =
         opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(endpoint).build()?;
     let resource = resource(name);
-    let exporter = Reporting::new(exporter, endpoint);
+    let exporter = Reporting::new(exporter, &shown);
     Ok(SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource).build())
 }
 
@@ -164,5 +172,11 @@ mod tests {
         file.read_to_string(&mut text).unwrap();
         assert!(text.contains("an event") && text.contains("a detail of ours"), "{text}");
         assert!(!text.contains("every byte") && !text.contains("a span"), "{text}");
+    }
+
+    #[test]
+    fn the_refusal_of_tls_shows_no_password() {
+        let error = super::provider("test", "HTTPS://me:hunter2@localhost:4317").unwrap_err().to_string();
+        assert!(error.contains("https://…@localhost:4317") && !error.contains("hunter2"), "{error}");
     }
 }
