@@ -10,11 +10,11 @@ pub(crate) use shared::SharedBreaker;
 
 /// When a breaker opens and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BreakerConfig {
+pub(crate) struct BreakerConfig {
     /// Failures in a row that open it.
-    pub failures: u32,
+    pub(crate) failures: u32,
     /// How long it stays open before a probe.
-    pub cool_down: Duration,
+    pub(crate) cool_down: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum State {
 
 /// One breaker, guarding one upstream.
 #[derive(Debug)]
-pub struct Breaker {
+pub(crate) struct Breaker {
     config: BreakerConfig,
     /// How long to wait for the outcome of a probe.
     probe_limit: Duration,
@@ -43,13 +43,13 @@ pub struct Breaker {
 
 impl Breaker {
     /// A closed breaker.
-    pub fn new(config: BreakerConfig) -> Self {
+    pub(crate) fn new(config: BreakerConfig) -> Self {
         Self { config, probe_limit: config.cool_down, state: State::Closed { failures: 0 }, opened: 0 }
     }
 
     /// Waits up to `limit` for the outcome of a probe before it lets the next one through, instead of one cool-down.
     #[must_use]
-    pub fn with_probe_limit(self, limit: Duration) -> Self {
+    pub(crate) fn with_probe_limit(self, limit: Duration) -> Self {
         Self { probe_limit: limit.max(self.config.cool_down), ..self }
     }
 
@@ -57,7 +57,7 @@ impl Breaker {
     ///
     /// # Errors
     /// The time until the next probe.
-    pub fn admit(&mut self, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn admit(&mut self, now: Instant) -> Result<(), Duration> {
         match self.state {
             State::Closed { .. } => Ok(()),
             State::Open { until } if now < until => Err(until - now),
@@ -71,12 +71,12 @@ impl Breaker {
     }
 
     /// The upstream answered.
-    pub fn succeeded(&mut self) {
+    pub(crate) fn succeeded(&mut self) {
         self.state = State::Closed { failures: 0 };
     }
 
     /// The upstream did not answer.
-    pub fn failed(&mut self, now: Instant) {
+    pub(crate) fn failed(&mut self, now: Instant) {
         let failures = match self.state {
             State::Closed { failures } => failures + 1,
             State::Open { .. } => return,
@@ -91,24 +91,24 @@ impl Breaker {
     }
 
     /// The caller cancelled its call. If a probe was in flight, the next call becomes the probe.
-    pub fn abandoned(&mut self, now: Instant) {
+    pub(crate) fn abandoned(&mut self, now: Instant) {
         if let State::Probing { .. } = self.state {
             self.state = State::Open { until: now };
         }
     }
 
     /// Whether the breaker is closed: it admits every call, and none is a probe.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed { .. })
     }
 
     /// Whether the breaker would reject a call now. False once the cool-down has passed.
-    pub fn is_open(&self, now: Instant) -> bool {
+    pub(crate) fn is_open(&self, now: Instant) -> bool {
         matches!(self.state, State::Open { until } | State::Probing { until } if now < until)
     }
 
     /// How often it opened.
-    pub fn times_opened(&self) -> u64 {
+    pub(crate) fn times_opened(&self) -> u64 {
         self.opened
     }
 }

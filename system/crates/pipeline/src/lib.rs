@@ -10,7 +10,7 @@
 //! on by default, add those queues to the in-memory one.
 
 mod admission;
-pub mod breaker;
+mod breaker;
 mod call_error;
 pub mod config;
 mod context;
@@ -24,7 +24,7 @@ mod http;
 pub mod ingest;
 pub mod processor;
 pub mod program;
-pub mod rate_limit;
+mod rate_limit;
 mod span;
 mod stream;
 mod upstream;

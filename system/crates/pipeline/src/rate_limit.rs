@@ -13,17 +13,17 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// Clients remembered at once.
-pub const MAX_CLIENTS: usize = 10_000;
+pub(crate) const MAX_CLIENTS: usize = 10_000;
 
 /// How many requests are let through; zero means without limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct RateLimitConfig {
+pub(crate) struct RateLimitConfig {
     /// Requests per second for all clients together.
-    pub total_per_s: f64,
+    pub(crate) total_per_s: f64,
     /// Requests per second for each client.
-    pub client_per_s: f64,
+    pub(crate) client_per_s: f64,
     /// Burst size, in seconds of the rate.
-    pub burst_s: f64,
+    pub(crate) burst_s: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ impl ActiveClients {
 
 /// Both limits with their state.
 #[derive(Debug)]
-pub struct RateLimiter {
+pub(crate) struct RateLimiter {
     config: RateLimitConfig,
     total: Bucket,
     clients: HashMap<IpAddr, Client>,
@@ -89,7 +89,7 @@ pub struct RateLimiter {
 
 impl RateLimiter {
     /// Starts with full buckets.
-    pub fn new(config: RateLimitConfig, now: Instant) -> Self {
+    pub(crate) fn new(config: RateLimitConfig, now: Instant) -> Self {
         Self {
             config,
             total: Bucket { tokens: size(config.total_per_s, config.burst_s), at: now },
@@ -101,7 +101,7 @@ impl RateLimiter {
     }
 
     /// Whether there is any limit at all.
-    pub fn is_limiting(&self) -> bool {
+    pub(crate) fn is_limiting(&self) -> bool {
         self.config.total_per_s > 0.0 || self.config.client_per_s > 0.0
     }
 
@@ -109,7 +109,7 @@ impl RateLimiter {
     ///
     /// # Errors
     /// How long until a token is available.
-    pub fn admit(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn admit(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
         let RateLimitConfig { total_per_s, client_per_s, burst_s } = self.config;
         self.active.advance(now);
         let mut active = self.active;

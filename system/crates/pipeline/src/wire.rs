@@ -104,7 +104,7 @@ impl DataMessage {
 }
 
 /// Appends the wire form of a message given by its parts; empty fields are left out.
-pub fn write_message<'m>(
+pub(crate) fn write_message<'m>(
     into: &mut Vec<u8>,
     id: &str,
     timestamp: i64,

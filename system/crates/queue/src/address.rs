@@ -80,15 +80,16 @@ pub(crate) fn decoded(text: &str) -> String {
 pub fn elsewhere(addresses: &str) -> Option<&str> {
     let (addresses, _) = parts::split_query(addresses);
     for address in split(addresses) {
-        let pieces = Pieces::cut(address);
-        let is_socket =
-            matches!(pieces.scheme, "unix://" | "npipe://" | "fd://") || pieces.place.starts_with(['/', '%']);
-        let host = pieces.host_and_port();
+        let (scheme, rest) = split_scheme(address);
+        if matches!(scheme, "unix://" | "npipe://" | "fd://") || rest.starts_with(['/', '%']) {
+            continue;
+        }
+        let host = Pieces::cut(address).host_and_port();
         let is_local = match Endpoint::parse(host) {
             Ok(endpoint) => endpoint.is_local(),
             Err(error) => error == url::ParseError::EmptyHost,
         };
-        if !is_socket && !is_local {
+        if !is_local {
             return Some(host);
         }
     }
@@ -124,6 +125,7 @@ mod tests {
             ("tcp://127.0.0.1:2375", None),
             ("tcp://[::1]:2375", None),
             ("tcp://:2375", None),
+            ("/run/me@example/docker.sock", None),
             ("http://localhost:2375/", None),
             ("tcp://192.0.2.7:2376", Some("192.0.2.7:2376")),
             ("ssh://me@builder.example", Some("builder.example")),

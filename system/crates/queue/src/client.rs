@@ -192,12 +192,11 @@ pub struct Credentials {
 
 impl Debug for Credentials {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let hidden = |secret: &Option<String>| secret.as_ref().map(|_| "…");
         formatter
             .debug_struct("Credentials")
             .field("user", &self.user)
-            .field("password", &hidden(&self.password))
-            .field("token", &hidden(&self.token))
+            .field("password", &hidden(self.password.as_deref()))
+            .field("token", &hidden(self.token.as_deref()))
             .field("credentials_file", &self.credentials_file)
             .field("security_protocol", &self.security_protocol)
             .field("sasl_mechanism", &self.sasl_mechanism)
@@ -206,4 +205,9 @@ impl Debug for Credentials {
             .field("tls_key", &self.tls_key)
             .finish()
     }
+}
+
+/// Shows only whether a secret is set.
+fn hidden(secret: Option<&str>) -> Option<&'static str> {
+    secret.map(|_| "…")
 }

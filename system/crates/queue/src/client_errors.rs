@@ -115,18 +115,23 @@ fn add_failed_acks(kinds: &mut Vec<(u64, String)>, count: u64, text: String) {
 
 impl std::iter::Sum for ClientErrors {
     fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
-        parts.fold(Self::default(), |mut all, part| {
+        let mut all = Self::default();
+        for part in parts {
             all.count += part.count;
             all.consumer_restarts += part.consumer_restarts;
-            part.kinds.into_iter().for_each(|(count, text)| add(&mut all.kinds, count, text));
-            part.rejections.into_iter().for_each(|(count, kind)| add(&mut all.rejections, count, kind));
+            for (count, text) in part.kinds {
+                add(&mut all.kinds, count, text);
+            }
+            for (count, kind) in part.rejections {
+                add(&mut all.rejections, count, kind);
+            }
             for (count, text) in part.failed_acks {
                 add_failed_acks(&mut all.failed_acks, count, text);
             }
             all.failed_acks_in_a_row += part.failed_acks_in_a_row;
             all.fatal = all.fatal.or(part.fatal);
-            all
-        })
+        }
+        all
     }
 }
 

@@ -115,11 +115,15 @@ impl Connections {
     /// Waits until every message has an outcome and every delivery an ack or nack. Returns how many have none at
     /// `until`.
     pub(crate) async fn drain(&self, until: Instant) -> u64 {
-        let outstanding = || self.counters.in_flight() + self.counters.in_hand();
-        while outstanding() > 0 && Instant::now() < until {
+        while self.outstanding() > 0 && Instant::now() < until {
             sleep(DRAIN_STEP).await;
         }
-        outstanding()
+        self.outstanding()
+    }
+
+    /// The messages without an outcome, and the deliveries without an ack or nack.
+    fn outstanding(&self) -> u64 {
+        self.counters.in_flight() + self.counters.in_hand()
     }
 
     /// Waits for the tasks to end. Returns the time that they were allowed.

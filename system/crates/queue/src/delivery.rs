@@ -182,7 +182,7 @@ impl<I: Name> DeliveryContext<I> {
         self: &Arc<Self>,
         from: &mut VecDeque<Entry<I>>,
         max: usize,
-        sink: impl FnMut(TrackedDelivery<I>),
+        mut sink: impl FnMut(TrackedDelivery<I>),
     ) -> usize {
         let count = max.min(from.len());
         if count > 0 {
@@ -190,8 +190,9 @@ impl<I: Name> DeliveryContext<I> {
             self.counters.delivered.fetch_add(count as u64, Relaxed);
             self.counters.redelivered.fetch_add(again as u64, Relaxed);
             self.unacknowledged.lock().delivered += count;
-            let delivery = |entry| TrackedDelivery { entry, is_settled: false, context: Arc::clone(self) };
-            from.drain(..count).map(delivery).for_each(sink);
+            for entry in from.drain(..count) {
+                sink(TrackedDelivery { entry, is_settled: false, context: Arc::clone(self) });
+            }
         }
         count
     }
@@ -246,7 +247,9 @@ impl<I: Name> TrackedDelivery<I> {
     /// Settles deliveries of one subscriber: updates the counters, acknowledges processed messages, and wakes the
     /// subscriber if it waits for room. Returns how many acknowledgements can no longer be sent.
     fn settle(deliveries: &mut [Self], is_processed: bool) -> usize {
-        deliveries.iter_mut().for_each(|delivery| delivery.is_settled = true);
+        for delivery in &mut *deliveries {
+            delivery.is_settled = true;
+        }
         let Some(Self { context, .. }) = deliveries.first() else { return 0 };
         let counter = if is_processed { &context.counters.acked } else { &context.counters.nacked };
         counter.fetch_add(deliveries.len() as u64, Relaxed);
@@ -307,7 +310,8 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
     }
 
     async fn retry_after(mut self, backoff: Duration) -> Result<(), AckError> {
-        let (entry, context) = (self.release(), Arc::clone(&self.context));
+        let entry = self.release();
+        let context = Arc::clone(&self.context);
         if backoff.is_zero() || context.server_backs_off.load(Relaxed) {
             context.retry(&entry, backoff);
         } else {

@@ -169,7 +169,9 @@ impl Kafka {
             return Err(invalid("acknowledge", "a share group needs explicit acknowledgements"));
         }
         if !self.0.accepted.lock().contains_key(&options.group) {
-            let (inner, group, share) = (Arc::clone(&self.0), options.group.clone(), share.clone());
+            let inner = Arc::clone(&self.0);
+            let group = options.group.clone();
+            let share = share.clone();
             inner.groups.lock().insert(group.clone());
             blocking::run("group", move || inner.admin.alter_group(&group, &share, Change::Set)).await??;
         }

@@ -349,7 +349,8 @@ impl Queue for Nats {
             let inbox = Arc::new(Mutex::new(Inbox::new(inbox)));
             if context.server_wants_acks {
                 let ack_wait = consumer.ack_wait;
-                let (context, inbox) = (Arc::downgrade(&context), Arc::downgrade(&inbox));
+                let context = Arc::downgrade(&context);
+                let inbox = Arc::downgrade(&inbox);
                 tokio::spawn(boxed_task(progress::report(context, inbox, ack_wait, gone)));
             }
             Ok(NatsSubscriber {

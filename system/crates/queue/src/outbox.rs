@@ -80,13 +80,16 @@ impl Outbox {
             return Err(self.closed());
         }
         let mut permit = Some(permit);
-        let (before, mut count) = (waiting.messages.len(), 0);
+        let before = waiting.messages.len();
+        let mut count = 0;
         while let Some(taken) = permit {
             taken.forget();
             waiting.messages.extend(batch.pop_front());
             count += 1;
-            let next = batch.front().filter(|(message, _)| self.check(message).is_ok());
-            permit = next.and_then(|_| self.room.try_acquire().ok());
+            permit = match batch.front() {
+                Some((next, _)) if self.check(next).is_ok() => self.room.try_acquire().ok(),
+                _ => None,
+            };
         }
         self.counters.accepted.fetch_add(count as u64, Ordering::Relaxed);
         waiting.outstanding += count;
@@ -124,7 +127,8 @@ impl Outbox {
 
     #[inline]
     fn check(&self, message: &Message) -> Result<(), PublishError> {
-        let (size, limit) = (message.payload.len(), self.longest_payload);
+        let size = message.payload.len();
+        let limit = self.longest_payload;
         if size > limit { Err(PublishError::TooLarge { size, limit }) } else { Ok(()) }
     }
 
@@ -189,7 +193,8 @@ impl Outbox {
 
     /// Reports the outcomes of messages that were taken, and frees their slots.
     pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (Token, Outcome)>) {
-        let (mut count, mut acknowledged) = (0, 0);
+        let mut count = 0;
+        let mut acknowledged = 0;
         let mut outcomes = outcomes.into_iter().inspect(|(_, outcome)| {
             match outcome {
                 Outcome::Acknowledged => acknowledged += 1,

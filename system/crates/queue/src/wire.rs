@@ -112,7 +112,8 @@ impl Tls {
     }
 
     fn client(&self, verify: Verify) -> io::Result<ClientConfig> {
-        let (mut roots, mut named) = (RootCertStore::empty(), Vec::new());
+        let mut roots = RootCertStore::empty();
+        let mut named = Vec::new();
         match &self.ca {
             _ if verify < Verify::Authority => {}
             Some(path) => {

@@ -31,7 +31,7 @@ pub fn run(
     threads: NonZeroUsize,
     serve: impl Future<Output = Result<(), Box<dyn Error>>>,
 ) -> ExitCode {
-    let Asked { filter, complaint } = Asked::of("the log filter", filter);
+    let Asked { filter, complaint } = Asked::from_text("the log filter", filter);
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())

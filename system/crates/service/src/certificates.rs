@@ -187,7 +187,7 @@ fn explain(error: &rustls::Error) -> Option<String> {
 }
 
 /// Logs a handshake that failed over a certificate, once a minute for each host and reason.
-pub fn log_refusal(from: std::net::IpAddr, error: &std::io::Error) {
+pub(crate) fn log_refusal(from: std::net::IpAddr, error: &std::io::Error) {
     match refusal(error).filter(|reason| crate::telemetry::throttle::allows((from, reason))) {
         Some(reason) => tracing::warn!(%from, reason, "a TLS handshake failed"),
         None => tracing::debug!(%from, %error, "a TLS handshake failed"),

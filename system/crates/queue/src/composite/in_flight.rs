@@ -248,19 +248,18 @@ impl InFlightTable {
 
     /// Advances one tick, and times out responses that have been pending for more than `limit` ticks.
     pub(super) fn sweep(&self, limit: u64) {
-        let overdue: Vec<(Token, ChildOutcomes)> = {
-            let mut slots = self.slots.lock();
-            slots.tick += 1;
-            let tick = slots.tick;
-            let late = |message: &InFlight| !message.submitting && tick - message.tick > limit;
-            (0..)
-                .zip(&slots.entries)
-                .filter_map(|(index, entry)| {
-                    let message = entry.message.as_ref().filter(|message| late(message))?;
-                    Some((token_of(index, entry.generation), message.answers))
-                })
-                .collect()
-        };
+        let mut overdue = Vec::new();
+        let mut slots = self.slots.lock();
+        slots.tick += 1;
+        for (index, entry) in (0..).zip(&slots.entries) {
+            if let Some(message) = &entry.message
+                && !message.submitting
+                && slots.tick - message.tick > limit
+            {
+                overdue.push((token_of(index, entry.generation), message.answers));
+            }
+        }
+        drop(slots);
         for (slot, answers) in overdue {
             for child in answers.pending.iter() {
                 self.answer(slot, child, Outcome::Unknown(UnknownReason::TimedOut));

@@ -226,7 +226,9 @@ impl<D> Ids<D> {
             && let Some(forgotten) = self.awaited.insert(id, missing)
             && let Some(watcher) = &self.watcher
         {
-            forgotten.into_values().for_each(|missing| watcher.forgot(missing));
+            for missing in forgotten.into_values() {
+                watcher.forgot(missing);
+            }
         }
     }
 }

@@ -147,21 +147,12 @@ impl<Q: Queue> CompositePublisher<Q> {
     /// Submits `message` to the children in `tried`. Returns the first error if all of them refused it.
     async fn submit_to_all(&self, tried: ChildSet, message: Message, slot: Token) -> Option<PublishError> {
         let count = self.0.children.len();
-        let first_if_all = |errors: &mut dyn Iterator<Item = Option<PublishError>>| {
-            let mut first = None;
-            for (child, error) in errors.enumerate() {
-                if tried.contains(child) {
-                    first = first.or(Some(error?));
-                }
-            }
-            first
-        };
         match count {
             2 => {
                 let (one, two) =
                     join(self.submit(0, tried, message.clone(), slot), self.submit(1, tried, message, slot))
                         .await;
-                first_if_all(&mut [one, two].into_iter())
+                first_if_all_refused(tried, [one, two])
             }
             3 => {
                 let (one, two, three) = join3(
@@ -170,11 +161,11 @@ impl<Q: Queue> CompositePublisher<Q> {
                     self.submit(2, tried, message, slot),
                 )
                 .await;
-                first_if_all(&mut [one, two, three].into_iter())
+                first_if_all_refused(tried, [one, two, three])
             }
             _ => {
                 let all = (0..count).map(|child| self.submit(child, tried, message.clone(), slot));
-                first_if_all(&mut join_all(all).await.into_iter())
+                first_if_all_refused(tried, join_all(all).await)
             }
         }
     }
@@ -269,4 +260,19 @@ async fn sweep(table: Weak<InFlightTable>, limit: u64, stop: CancellationToken) 
         let Some(table) = table.upgrade() else { return };
         table.sweep(limit);
     }
+}
+
+/// The first error of the children in `tried`, if each of them has one. `errors` has an entry for every child.
+fn first_if_all_refused(
+    tried: ChildSet,
+    errors: impl IntoIterator<Item = Option<PublishError>>,
+) -> Option<PublishError> {
+    let mut first = None;
+    for (child, error) in errors.into_iter().enumerate() {
+        if tried.contains(child) {
+            let error = error?;
+            first.get_or_insert(error);
+        }
+    }
+    first
 }

@@ -249,7 +249,7 @@ pub struct Tls {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {
-    /// The authentication mechanism.
+    /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`. SCRAM needs the cargo feature `kafka-tls`.
     pub mechanism: SaslMechanism,
     /// The user name.
     pub username: String,

@@ -32,20 +32,24 @@ struct Signals {
     is_stopped: AtomicBool,
 }
 
+/// The flusher's thread. It sleeps between the requests.
+fn flush_on_request(topic: &TopicHandle<Reports>, signals: &Signals) {
+    while !signals.is_stopped.load(SeqCst) {
+        if signals.is_wanted.swap(false, SeqCst) {
+            topic.flush(FLUSH_MAX);
+        } else {
+            std::thread::park();
+        }
+    }
+}
+
 impl Flusher {
     pub(super) fn start(topic: Arc<TopicHandle<Reports>>) -> Result<Self, QueueError> {
         let signals = Arc::new(Signals::default());
         let shared = Arc::clone(&signals);
-        let work = move || {
-            while !shared.is_stopped.load(SeqCst) {
-                if shared.is_wanted.swap(false, SeqCst) {
-                    topic.flush(FLUSH_MAX);
-                } else {
-                    std::thread::park();
-                }
-            }
-        };
-        Ok(Self { signals, thread: Some(blocking::spawn("flusher", Box::new(work)).map_err(failed)?) })
+        let thread = blocking::spawn("flusher", Box::new(move || flush_on_request(&topic, &shared)))
+            .map_err(failed)?;
+        Ok(Self { signals, thread: Some(thread) })
     }
 
     /// Ends the wait of the messages that the producer has now.

@@ -463,7 +463,8 @@ pub(super) fn copy_reported(message: &BorrowedMessage<'_>, arena: &mut Arena) ->
 /// # Safety
 /// `message` must be a live message of librdkafka.
 unsafe fn convert(message: &c::rd_kafka_message_t, arena: &mut Arena) -> Fetched {
-    let (partition, offset) = (message.partition, message.offset);
+    let partition = message.partition;
+    let offset = message.offset;
     if message.err != c::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         return Fetched { partition, offset, record: Err(message.err.into()) };
     }
@@ -486,7 +487,8 @@ unsafe fn copy(message: &c::rd_kafka_message_t, arena: &mut Arena) -> Message {
 /// # Safety
 /// `message` must be a live message of librdkafka.
 unsafe fn headers_of(message: &c::rd_kafka_message_t, arena: &mut Arena) -> (MessageId, Headers) {
-    let (mut id, mut headers) = (MessageId::default(), Headers::new());
+    let mut id = MessageId::default();
+    let mut headers = Headers::new();
     let mut list = ptr::null_mut();
     // SAFETY: writes the list's address or leaves it; the list belongs to the message.
     let found = unsafe { c::rd_kafka_message_headers(message, &raw mut list) };
@@ -494,7 +496,9 @@ unsafe fn headers_of(message: &c::rd_kafka_message_t, arena: &mut Arena) -> (Mes
         return (id, headers);
     }
     for index in 0.. {
-        let (mut name, mut value, mut length) = (ptr::null(), ptr::null(), 0);
+        let mut name = ptr::null();
+        let mut value = ptr::null();
+        let mut length = 0;
         // SAFETY: the list is live; the call fails past its end.
         let found = unsafe {
             c::rd_kafka_header_get_all(list, index, &raw mut name, &raw mut value, &raw mut length)

@@ -317,9 +317,6 @@ impl Poller {
     /// partition reads it from the committed offset.
     fn serve_rebalance(&mut self) {
         let shared = Arc::clone(&self.shared);
-        let assignment = |tracker: &Tracker, fetched: &Fetched| {
-            u32::try_from(fetched.partition).ok().and_then(|partition| tracker.assignment(partition))
-        };
         let tracker = shared.tracker.lock();
         let before: Vec<_> = self.fetched.iter().map(|fetched| assignment(&tracker, fetched)).collect();
         drop(tracker);
@@ -376,6 +373,11 @@ impl Poller {
         // Revokes all partitions, so that late acks are refused, and leaves the group.
         drop(consumer);
     }
+}
+
+/// Which assignment of its partition is current for a fetched message; `None` if the member lacks the partition.
+fn assignment(tracker: &Tracker, fetched: &Fetched) -> Option<u32> {
+    tracker.assignment(u32::try_from(fetched.partition).ok()?)
 }
 
 #[cfg(test)]

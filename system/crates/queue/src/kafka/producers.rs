@@ -50,13 +50,15 @@ impl Producers {
             .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
         let connect_one = || {
             let topic = Arc::new(connect(config, &properties, reports.for_another_producer())?);
-            let flusher = adapts_linger.then(|| Flusher::start(Arc::clone(&topic))).transpose()?;
+            let flusher = if adapts_linger { Some(Flusher::start(Arc::clone(&topic))?) } else { None };
             Ok::<_, QueueError>(Connection { flusher, topic })
         };
         // Each takes several round trips, so all connect at once.
         let connections = std::thread::scope(|scope| {
-            let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, connect_one);
-            let others: Vec<_> = (1..spread.connections).map(spawn).collect();
+            let mut others = Vec::new();
+            for _ in 1..spread.connections {
+                others.push(std::thread::Builder::new().spawn_scoped(scope, connect_one));
+            }
             let mut all = vec![connect_one()?];
             for other in others {
                 let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;

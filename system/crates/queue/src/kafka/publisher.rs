@@ -43,6 +43,15 @@ pub(super) struct Core {
     drain: Duration,
 }
 
+/// What librdkafka did with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HandOver {
+    /// The message gets an outcome.
+    Taken,
+    /// Its queue is full, or a transaction is ending. Try again after progress.
+    TryAgain,
+}
+
 /// The producers of one queue, so that closing it can wait for them.
 pub(super) type Registry = Mutex<Vec<Arc<Core>>>;
 
@@ -133,8 +142,8 @@ impl Core {
         Ok(())
     }
 
-    /// Hands an admitted message to librdkafka. `Ok(false)`: full, try again after progress.
-    pub(super) fn hand_over(&self, message: &Message, token: Token) -> Result<bool, PublishError> {
+    /// Hands an admitted message to librdkafka.
+    pub(super) fn hand_over(&self, message: &Message, token: Token) -> Result<HandOver, PublishError> {
         // `usize` is 64 bits wide, see above.
         #[expect(clippy::cast_possible_truncation, reason = "checked at compile time above")]
         let opaque = token.0 as usize;
@@ -143,7 +152,7 @@ impl Core {
         let result = match &self.reports.transaction {
             Some(transaction) => match transaction.within(|| topic.produce(message, partition, opaque)) {
                 Some(result) => result,
-                None => return Ok(false),
+                None => return Ok(HandOver::TryAgain),
             },
             None => topic.produce(message, partition, opaque),
         };
@@ -154,9 +163,9 @@ impl Core {
                 {
                     flusher.wake();
                 }
-                Ok(true)
+                Ok(HandOver::Taken)
             }
-            Err(RDKafkaErrorCode::QueueFull) => Ok(false),
+            Err(RDKafkaErrorCode::QueueFull) => Ok(HandOver::TryAgain),
             Err(RDKafkaErrorCode::MessageSizeTooLarge) => Err(PublishError::TooLarge {
                 size: message.payload.len() + message.key.len(),
                 limit: self.reports.limit.payload_bytes(),
@@ -166,7 +175,7 @@ impl Core {
                 let outcome =
                     self.reports.counters.errors.explain(Outcome::Rejected(RejectReason::Refused), &code);
                 self.reports.complete(token, outcome);
-                Ok(true)
+                Ok(HandOver::Taken)
             }
             Err(code) => {
                 let reason = match topic.producer().client().fatal_error() {
@@ -184,12 +193,12 @@ impl Core {
             // Count first, because the delivery report may arrive before this call returns.
             self.reports.counters.accepted();
             let handed_over = self.hand_over(message, token);
-            if !matches!(handed_over, Ok(true)) {
+            if !matches!(handed_over, Ok(HandOver::Taken)) {
                 self.reports.counters.not_accepted();
             }
             match handed_over {
-                Ok(true) => return Ok(()),
-                Ok(false) => {
+                Ok(HandOver::Taken) => return Ok(()),
+                Ok(HandOver::TryAgain) => {
                     // Release our own permit, so that we do not wait for our own message to complete.
                     self.window().release_unused();
                     match &self.reports.transaction {
@@ -262,7 +271,8 @@ impl crate::Publisher for KafkaPublisher {
                     batch.pop_front();
                     accepted += 1;
                 }
-                Err(error) => return if accepted > 0 { Ok(accepted) } else { Err(self.refused(error)) },
+                Err(error) if accepted == 0 => return Err(self.refused(error)),
+                Err(_) => break,
             }
         }
         Ok(accepted)
@@ -331,7 +341,7 @@ mod tests {
         std::thread::sleep(Duration::from_millis(100));
         outcomes.try_iter().for_each(drop);
 
-        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| assert_eq!(core.window().try_enter(), Ok(true)));
+        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| assert_eq!(core.window().try_enter(), Ok(HandOver::Taken)));
         publish().await;
         assert!(outcomes.recv_timeout(Duration::from_millis(200)).is_err());
         (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| core.window().leave());

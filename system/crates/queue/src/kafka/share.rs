@@ -83,7 +83,8 @@ struct Member<'a> {
 impl<'a> Member<'a> {
     /// Returns when the member has a partition. In a share group every member gets one.
     fn join(config: &KafkaConfig, prefetch: usize, shared: &'a Membership) -> Result<Self, QueueError> {
-        let (status, started) = (&shared.status, Instant::now());
+        let status = &shared.status;
+        let started = Instant::now();
         let properties = config.share_consumer(&shared.group, prefetch);
         let mut member = Self {
             consumer: ShareConsumer::new(&properties, Arc::clone(status)).map_err(failed)?,
@@ -203,13 +204,18 @@ impl<'a> Member<'a> {
     /// Releases what has no answer. Later answers to this batch fail.
     fn give_up_batch(&mut self) {
         let mut tracker = self.shared.tracker.lock();
-        self.open.iter().for_each(|(partition, _)| tracker.revoke(*partition));
+        for (partition, _) in &self.open {
+            tracker.revoke(*partition);
+        }
         drop(tracker);
         self.shared.revocations.fetch_add(1, SeqCst);
         let now = Instant::now();
         self.pass_answers(now);
-        let release = |&(partition, offset)| (Position { partition, offset }, Answer::Release, None);
-        *self.state.answers.lock() = self.open.iter().map(release).collect();
+        let releases = self
+            .open
+            .iter()
+            .map(|&(partition, offset)| (Position { partition, offset }, Answer::Release, None));
+        *self.state.answers.lock() = releases.collect();
         self.pass_answers(now);
     }
 

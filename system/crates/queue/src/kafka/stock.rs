@@ -94,7 +94,9 @@ impl Driver for StockKafka {
         crate::compiled_here(async move {
             let properties = self.0.config().stock_producer();
             let producer: Arc<FutureProducer<_>> = token::create(&properties, NoStatistics)?;
-            self.1.lock().extend(token::is_needed(&properties).then(|| Arc::clone(&producer) as _));
+            if token::is_needed(&properties) {
+                self.1.lock().push(Arc::clone(&producer) as _);
+            }
             Ok((Arc::unwrap_or_clone(producer), self.0.config().topic.clone()))
         })
     }
@@ -159,7 +161,6 @@ impl Driver for StockKafka {
                 record => break record?,
             }
         };
-        let copy = |bytes: Option<&[u8]>| Bytes::copy_from_slice(bytes.unwrap_or_default());
         let mut message = Message::new(copy(record.payload())).with_key(copy(record.key()));
         for Header { key, value } in record.headers().into_iter().flat_map(|headers| headers.iter()) {
             match key {
@@ -199,4 +200,9 @@ impl Driver for StockKafka {
     async fn remove(&self) -> Result<(), QueueError> {
         self.0.remove().await
     }
+}
+
+/// An absent part of a record is empty.
+fn copy(bytes: Option<&[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.unwrap_or_default())
 }

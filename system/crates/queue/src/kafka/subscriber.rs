@@ -220,8 +220,10 @@ impl crate::Delivery for KafkaDelivery {
     /// The deliveries of one member share one lock.
     async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
         let mut failed = 0;
-        let of_member = |one: &Self, next: &Self| Arc::ptr_eq(&one.shared, &next.shared);
-        for run in deliveries.chunk_by_mut(of_member).filter(|run| run[0].shared.share.is_none()) {
+        for run in deliveries.chunk_by_mut(|one, next| Arc::ptr_eq(&one.shared, &next.shared)) {
+            if run[0].shared.share.is_some() {
+                continue;
+            }
             let shared = Arc::clone(&run[0].shared);
             let mut tracker = shared.tracker.lock();
             let mut acked = 0;

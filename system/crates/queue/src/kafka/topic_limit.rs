@@ -19,7 +19,7 @@ use super::arena::Arena;
 use super::config::AROUND_PAYLOAD;
 use super::in_flight_limit::InFlightLimit;
 use super::producers::Producers;
-use super::publisher::Core;
+use super::publisher::{Core, HandOver};
 use super::reports::Reports;
 use super::{KafkaConfig, admin, blocking, native};
 use crate::message::Message;
@@ -273,8 +273,8 @@ impl TopicLimit {
             return Err(RejectReason::Refused);
         }
         match core.hand_over(&refused.message, refused.token) {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(RejectReason::Full),
+            Ok(HandOver::Taken) => Ok(()),
+            Ok(HandOver::TryAgain) => Err(RejectReason::Full),
             Err(PublishError::TooLarge { .. }) => Err(RejectReason::TooLarge),
             Err(_) => Err(RejectReason::Refused),
         }

@@ -87,16 +87,18 @@ impl Transaction {
         producer.begin_transaction().map_err(|error| error.to_string())
     }
 
+    fn commit_until_stopped(&self, core: &std::sync::Weak<Core>) {
+        while self.wait() {
+            let Some(core) = core.upgrade() else { return };
+            self.end_transaction(&core);
+        }
+    }
+
     /// Starts the thread that commits.
     pub(super) fn start(self: &Arc<Self>, core: &Arc<Core>) -> Result<(), String> {
-        let (this, core) = (Arc::clone(self), Arc::downgrade(core));
-        let commit = move || {
-            while this.wait() {
-                let Some(core) = core.upgrade() else { return };
-                this.end_transaction(&core);
-            }
-        };
-        let thread = blocking::spawn("commit", Box::new(commit))?;
+        let this = Arc::clone(self);
+        let core = Arc::downgrade(core);
+        let thread = blocking::spawn("commit", Box::new(move || this.commit_until_stopped(&core)))?;
         *self.thread.lock() = Some(thread);
         Ok(())
     }

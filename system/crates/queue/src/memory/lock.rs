@@ -45,7 +45,9 @@ impl<T> Lock<T> {
         let mut pause = 1;
         let mut yields = 0;
         loop {
-            (0..pause).for_each(|_| spin_loop());
+            for _ in 0..pause {
+                spin_loop();
+            }
             if let Some(guard) = self.0.try_lock() {
                 return guard;
             }

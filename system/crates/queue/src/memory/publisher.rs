@@ -74,7 +74,9 @@ impl<T: Clone> MemoryPublisher<T> {
                 self.send_some(batch, &mut tokens, &mut room.waiter_id, count == 0, context)
             })
             .await;
-            tokens[..sent].iter().for_each(|token| taken(*token));
+            for token in &tokens[..sent] {
+                taken(*token);
+            }
             count += sent;
             match end {
                 None => {}
@@ -243,7 +245,9 @@ impl Publisher for MemoryPublisher<Message> {
         let fits = limit.map_or(batch.len(), |limit| {
             batch.iter().take_while(|(message, _)| message.payload.len() <= limit).count()
         });
-        if let Some((first, _)) = batch.front().filter(|_| fits == 0) {
+        if fits == 0
+            && let Some((first, _)) = batch.front()
+        {
             self.check(first)?;
         }
         let mut rest = BatchTail { tail: batch.split_off(fits), batch };

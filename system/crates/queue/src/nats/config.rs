@@ -79,9 +79,9 @@ pub struct NatsConfig {
     /// Whether a consumer's ack waits for the server's confirmation. Only a confirmed ack rules out redelivery. It
     /// costs a round trip.
     pub confirm_acks: bool,
-    /// The credentials.
+    /// The credentials: a table with one key, as in `auth = { token = "secret" }`.
     pub auth: Option<NatsAuth>,
-    /// TLS settings. `None` with a `tls://` address uses the system's certificate authorities.
+    /// Encrypt the connection. Without it, a `tls://` address uses the system's certificate authorities.
     pub tls: Option<NatsTls>,
     /// `http://host:port` of the server's monitoring port, the only source of `sync_interval`.
     pub monitor_url: Option<String>,

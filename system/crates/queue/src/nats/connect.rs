@@ -97,7 +97,8 @@ async fn first_to_answer(
     turn: usize,
     options: ConnectOptions,
 ) -> Result<Client, QueueError> {
-    let (addresses, options) = (&addresses(config)?, &options);
+    let addresses = &addresses(config)?;
+    let options = &options;
     let attempts = (0..).zip(turn..turn + addresses.len()).map(|(place, server)| {
         Box::pin(async move {
             let mut attempts = Attempts::new(config);

@@ -90,7 +90,7 @@ impl NatsDelivery {
         context.held.fetch_add(1, Ordering::AcqRel);
         context.counters.delivered.fetch_add(1, Relaxed);
         let metadata = reply.as_deref().and_then(AckMetadata::read);
-        let reply = reply.filter(|_| context.server_wants_acks);
+        let reply = if context.server_wants_acks { reply } else { None };
         let attempt = metadata.and_then(|metadata| context.history.attempt(&context.highest, metadata));
         if metadata.is_some() && attempt != Some(1) {
             context.counters.redelivered.fetch_add(1, Relaxed);

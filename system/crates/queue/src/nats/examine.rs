@@ -70,7 +70,8 @@ async fn stream(js: &Context, config: &NatsConfig) -> Result<Option<Value>, Queu
 }
 
 async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
-    let (js, mut findings) = (context(config).await?, Findings::for_backend(BACKEND));
+    let js = context(config).await?;
+    let mut findings = Findings::for_backend(BACKEND);
     let server = js.client().server_info();
     let oldest = if config.schedules { schedule::SINCE } else { OLDEST };
     if !findings.version(Some(&server.version), oldest) {

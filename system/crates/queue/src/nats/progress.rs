@@ -56,20 +56,29 @@ impl InProgress {
     /// Inserts a message. Only the subscriber may call this. If the table is full, the message is not reported.
     pub(super) fn enter(&self, reply: &str, sequence: u64) -> Option<usize> {
         self.form.get_or_init(|| AckMetadata::around_sequence(reply).unwrap_or_default());
-        let (mut start, mut len) = (self.next.load(Relaxed), self.len.load(Relaxed));
-        let entry = |index| self.entries.get_or_build(index, |_| AtomicU64::new(0));
-        if len < self.len_max && entry(start).load(Relaxed) != 0 {
-            (start, len) = (len, self.len_max.min(len * 2));
+        let mut start = self.next.load(Relaxed);
+        let mut len = self.len.load(Relaxed);
+        if len < self.len_max && self.entry(start).load(Relaxed) != 0 {
+            start = len;
+            len = self.len_max.min(len * 2);
             self.len.store(len, Relaxed);
         }
-        let index = (start..len).chain(0..start).find(|&index| entry(index).load(Relaxed) == 0)?;
-        entry(index).store(sequence, Relaxed);
+        let index = (start..len).chain(0..start).find(|&index| self.entry(index).load(Relaxed) == 0)?;
+        self.entry(index).store(sequence, Relaxed);
         self.next.store(if index + 1 == len { 0 } else { index + 1 }, Relaxed);
         Some(index)
     }
 
+    /// The sequence of the message at `index`; 0 if the place is free.
+    #[inline]
+    fn entry(&self, index: usize) -> &AtomicU64 {
+        self.entries.get_or_build(index, |_| AtomicU64::new(0))
+    }
+
     pub(super) fn remove(&self, index: usize) {
-        self.entries.get(index).iter().for_each(|entry| entry.store(0, Relaxed));
+        if let Some(entry) = self.entries.get(index) {
+            entry.store(0, Relaxed);
+        }
     }
 
     /// The reply subjects of the messages that were also present at the previous scan, which `last` records.

@@ -139,7 +139,8 @@ impl PublishConnection {
             return refuse(PublishError::TooLarge { size, limit });
         }
         let Some(slot) = self.slots.reserve().await else { return refuse(PublishError::Closed) };
-        let (payload, header_map) = (message.payload.clone(), headers::build(&message));
+        let payload = message.payload.clone();
+        let header_map = headers::build(&message);
         let order = self.slots.next_order();
         let session = match self.accept(slot, order, message, token, owner) {
             State::Up(session) => session,

@@ -107,7 +107,8 @@ impl Driver for StockNats {
         producer: &mut Self::Producer,
         message: Message,
     ) -> DriverResult<impl Future<Output = Outcome> + use<>> {
-        let (context, subject) = (&producer.0, producer.1.clone());
+        let context = &producer.0;
+        let subject = producer.1.clone();
         let sent = match headers::check(&message).map(|_| headers::build(&message)) {
             Ok(Some(headers)) => Some(context.publish_with_headers(subject, headers, message.payload).await?),
             Ok(None) => Some(context.publish(subject, message.payload).await?),
@@ -128,7 +129,8 @@ impl Driver for StockNats {
         &self,
         options: &SubscribeOptions,
     ) -> impl Future<Output = DriverResult<pull::Stream>> + Send {
-        let (group, prefetch) = (options.group.clone(), options.prefetch);
+        let group = options.group.clone();
+        let prefetch = options.prefetch;
         crate::compiled_here(async move {
             let inner = &self.0.inner;
             let group = inner.config.consumer.as_ref().unwrap_or(&group);

@@ -328,7 +328,10 @@ impl NatsSubscriber {
 
     /// Starts to unsubscribe and to nack what was not delivered, so that the group gets it before the ack wait ends.
     fn leave(&self) -> Option<JoinHandle<()>> {
-        let (source, replies) = self.inbox.lock().close().filter(|_| self.context.server_wants_acks)?;
+        let (source, replies) = self.inbox.lock().close()?;
+        if !self.context.server_wants_acks {
+            return None;
+        }
         let leaving = Leaving {
             client: self.context.client.clone(),
             inbox: self.inbox_subject.clone(),

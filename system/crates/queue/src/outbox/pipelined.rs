@@ -65,8 +65,11 @@ async fn serve<C: Pipelined>(
     outbox: &Outbox,
     pending: &mut VecDeque<Token>,
 ) -> io::Result<()> {
-    let (mut requests, mut taken, mut outcomes) = (FuturesOrdered::new(), Vec::new(), Vec::new());
-    let (mut check, mut progress) = (every(CHECK), Instant::now());
+    let mut requests = FuturesOrdered::new();
+    let mut taken = Vec::new();
+    let mut outcomes = Vec::new();
+    let mut check = every(CHECK);
+    let mut progress = Instant::now();
     loop {
         if pending.is_empty() {
             progress = Instant::now();

@@ -23,7 +23,7 @@ pub struct TraceContext {
 
 impl TraceContext {
     /// Length of the written form.
-    pub const TEXT_LEN: usize = 55;
+    const TEXT_LEN: usize = 55;
 
     /// Reads `00-<32 hex>-<16 hex>-<2 hex>`; later versions may append fields.
     pub fn parse(text: &[u8]) -> Option<Self> {

@@ -116,7 +116,8 @@ pub(super) fn proof(config: &KafkaConfig, topic: &Settings, replicas: usize) -> 
 
 impl Admin {
     fn examine(mut self, share: Option<&ShareGroups>) -> Result<Findings, QueueError> {
-        let (limit, mut findings) = (self.config.connect_timeout(), Findings::for_backend(BACKEND));
+        let limit = self.config.connect_timeout();
+        let mut findings = Findings::for_backend(BACKEND);
         let until = Instant::now() + limit;
         let found = self.find_topic(until)?;
         let cluster = self.probe.fetch_metadata(None, limit).map_err(|_| self.unreachable())?;
@@ -208,11 +209,13 @@ impl Admin {
     }
 
     fn existing(&self) -> Result<Existing, QueueError> {
-        let (topic, limit) = (self.config.topic.as_str(), self.config.connect_timeout());
+        let topic = self.config.topic.as_str();
+        let limit = self.config.connect_timeout();
         let mut oldest = None;
         if let Some((partition, _)) = (0..).zip(self.lag(None)?).find(|(_, lag)| lag.end > lag.begin) {
             // This client joins no group and commits nothing.
-            let (reader, mut start) = (self.reader("qb-probe")?, TopicPartitionList::new());
+            let reader = self.reader("qb-probe")?;
+            let mut start = TopicPartitionList::new();
             let assigned = start
                 .add_partition_offset(topic, partition, Offset::Beginning)
                 .and_then(|()| reader.assign(&start));

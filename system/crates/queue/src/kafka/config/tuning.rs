@@ -92,7 +92,9 @@ impl KafkaConfig {
 
     /// The connection, and these settings. librdkafka checks the user's properties against them in every client.
     pub(super) fn base(&self, settings: &[(&str, &str)]) -> ClientConfig {
-        let (mut config, values, overridden) = (self.common(), json!(self), self.overridden());
+        let mut config = self.common();
+        let values = json!(self);
+        let overridden = self.overridden();
         for &(name, property) in settings.iter().filter(|(name, _)| !overridden.contains(name)) {
             let value = match (name, &values[name]) {
                 ("max_in_flight_bytes", _) => (self.max_in_flight_bytes / 1024).to_string(),

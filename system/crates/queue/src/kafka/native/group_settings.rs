@@ -34,7 +34,8 @@ pub(in crate::kafka) fn alter_group<C: ClientContext>(
         Change::Delete => c::rd_kafka_AlterConfigOpType_t::RD_KAFKA_ALTER_CONFIG_OP_TYPE_DELETE,
         Change::Set | Change::Validate => c::rd_kafka_AlterConfigOpType_t::RD_KAFKA_ALTER_CONFIG_OP_TYPE_SET,
     };
-    let (client, group) = (client.native_ptr(), text(group)?);
+    let client = client.native_ptr();
+    let group = text(group)?;
     // SAFETY: the client is live. librdkafka copies strings, resource and options. The results belong to the event, and
     // are read before it is dropped.
     unsafe {
@@ -44,7 +45,8 @@ pub(in crate::kafka) fn alter_group<C: ClientContext>(
         );
         let mut resource = Owned::new(resource, c::rd_kafka_ConfigResource_destroy)?;
         for (name, value) in settings {
-            let (name, value) = (text(name)?, text(value)?);
+            let name = text(name)?;
+            let value = text(value)?;
             checked(c::rd_kafka_ConfigResource_add_incremental_config(
                 resource.0,
                 name.as_ptr(),

@@ -153,7 +153,8 @@ impl ShareConsumer {
             Answer::Accept => c::rd_kafka_share_AcknowledgeType_t::RD_KAFKA_SHARE_ACKNOWLEDGE_TYPE_ACCEPT,
             Answer::Release => c::rd_kafka_share_AcknowledgeType_t::RD_KAFKA_SHARE_ACKNOWLEDGE_TYPE_RELEASE,
         };
-        let (partition, offset) = (at.partition.cast_signed(), at.offset.cast_signed());
+        let partition = at.partition.cast_signed();
+        let offset = at.offset.cast_signed();
         // SAFETY: the handle is live, and the topic is only read during the call.
         succeeded(unsafe {
             c::rd_kafka_share_acknowledge_offset(

@@ -14,7 +14,8 @@ pub(in crate::kafka) struct Accepted(BTreeMap<u32, BTreeMap<i64, i64>>);
 
 impl Accepted {
     pub(super) fn insert(&mut self, position: Position) {
-        let (ranges, offset) = (self.0.entry(position.partition).or_default(), position.offset.cast_signed());
+        let ranges = self.0.entry(position.partition).or_default();
+        let offset = position.offset.cast_signed();
         let end = ranges.remove(&(offset + 1)).unwrap_or(offset + 1);
         match ranges.range_mut(..=offset).next_back() {
             Some((_, before)) if *before >= offset => *before = end.max(*before),

@@ -10,7 +10,7 @@ use crate::secret::Secret;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum NatsAuth {
-    /// Name and password.
+    /// A table with the keys `user` and `password`.
     #[serde(rename_all = "kebab-case")]
     UserPassword {
         /// The name.
@@ -22,7 +22,7 @@ pub enum NatsAuth {
     Token(Secret),
     /// The seed of an nkey pair.
     NkeySeed(Secret),
-    /// A `.creds` file: a user's JWT and the seed of its key.
+    /// The path of a `.creds` file: a user's JWT and the seed of its key.
     CredentialsFile(PathBuf),
 }
 

@@ -115,7 +115,8 @@ impl Session {
 /// Checks that the stream responds. A restarted server accepts connections before its streams accept messages.
 async fn probe(client: &Client, stream: &str) -> Result<(), QueueError> {
     // A request that went to a frozen leader is never answered, also when another server leads a moment later.
-    let (mut requests, mut again) = (FuturesUnordered::new(), every(PROBE_INTERVAL));
+    let mut requests = FuturesUnordered::new();
+    let mut again = every(PROBE_INTERVAL);
     let answer = loop {
         tokio::select! {
             _ = again.tick() => requests.push(client.request(format!("$JS.API.STREAM.INFO.{stream}"), Bytes::new())),

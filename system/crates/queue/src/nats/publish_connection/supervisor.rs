@@ -47,7 +47,9 @@ pub(super) async fn run(connection: SettleOnDrop, mut session: Arc<Session>, mut
         let number = session.number + 1;
         drop(session);
         // No response from the old session can arrive any more.
-        quarantine.into_iter().for_each(|slot| connection.free(slot));
+        for slot in quarantine {
+            connection.free(slot);
+        }
         let Some(next) = reopen(connection, &mut ticker, number, &mut turn).await else { return };
         (session, acks) = next;
         connection.counters.reconnects.fetch_add(1, Relaxed);
@@ -63,7 +65,8 @@ async fn serve(
     ticker: &mut Interval,
     quarantine: &mut Vec<usize>,
 ) -> End {
-    let (stopped, broken) = (connection.stop.cancelled(), session.broken.cancelled());
+    let stopped = connection.stop.cancelled();
+    let broken = session.broken.cancelled();
     tokio::pin!(stopped, broken);
     let mut stored = Stored::default();
     loop {
@@ -176,17 +179,21 @@ impl PublishConnection {
         true
     }
 
+    /// Whether a message that was sent in `session` has waited too long for its acknowledgement.
+    fn is_late(&self, entry: &super::Entry, session: u64) -> bool {
+        entry.session == session && self.age(entry.sent_tick) > super::TICKS_PER_ACK_TIMEOUT
+    }
+
     /// Handles timed-out messages, and returns true if the session should be dropped. Messages that cannot be resent
     /// are settled. Their slots stay in `quarantine`, because a late response may still arrive.
     fn expire(&self, session: u64, quarantine: &mut Vec<usize>) -> bool {
-        let late = |entry: &super::Entry| {
-            entry.session == session && self.age(entry.sent_tick) > super::TICKS_PER_ACK_TIMEOUT
-        };
         let mut give_up = false;
-        for slot in self.slots.select(late) {
-            if self.slots.with(slot, |entry| late(entry) && self.may_resend(entry)) == Some(true) {
+        for slot in self.slots.select(|entry| self.is_late(entry, session)) {
+            if self.slots.with(slot, |entry| self.is_late(entry, session) && self.may_resend(entry))
+                == Some(true)
+            {
                 give_up = true;
-            } else if let Some(entry) = self.slots.take_if(slot, late) {
+            } else if let Some(entry) = self.slots.take_if(slot, |entry| self.is_late(entry, session)) {
                 self.report(&entry, final_outcome(&entry, UnknownReason::TimedOut));
                 quarantine.push(slot);
             }
