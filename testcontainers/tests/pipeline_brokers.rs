@@ -33,7 +33,7 @@ use queuebench_pipeline::config::{Env, Settings};
 use queuebench_pipeline::embedded::{self, Embedded};
 use queuebench_pipeline::grpc::proto::IngestRequest;
 use queuebench_pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
-use queuebench_pipeline::processor::{Parts, Prefix, Processing, ProcessingError, ProcessingResult};
+use queuebench_pipeline::processor::{Prefix, Processing, ProcessingError};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::{Running, Server, StartOptions, start};
 use tokio::net::TcpStream;
@@ -58,14 +58,19 @@ async fn broker(backend: Server) -> Running {
 const POISON: &[u8] = b"poison";
 
 /// Standard processing that blocks until the test releases it, one message at a time.
-struct Gated(Arc<Semaphore>);
+struct Gated {
+    gate: Arc<Semaphore>,
+    /// The ids of the messages that have passed the gate.
+    processed: watch::Sender<Vec<String>>,
+}
 
 impl Processing for Gated {
     async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
-        let Ok(permit) = self.0.acquire().await else {
+        let Ok(permit) = self.gate.acquire().await else {
             return Err(ProcessingError::Retry("the gate is gone".to_owned()));
         };
         permit.forget();
+        self.processed.send_modify(|ids| ids.push(message.id.clone()));
         if message.payload == POISON {
             return Err(ProcessingError::Fatal("poison".to_owned()));
         }
@@ -83,7 +88,7 @@ struct Subject {
 
 impl Subject {
     async fn start(environment: &[(&str, &str)], open_gate: bool) -> Self {
-        let mut settings = Settings::load(None, &Env::of(environment)).unwrap();
+        let mut settings = Settings::load(None, &Env::from_pairs(environment)).unwrap();
         // Deadlines that a busy test machine keeps.
         settings.gateway.ingest.timeout_ms = 30_000;
         settings.ingest.processor.timeout_ms = 25_000;
@@ -93,18 +98,8 @@ impl Subject {
         (settings.processor.workers, settings.processor.batch, settings.processor.prefetch) = (2, 1, 8);
         let (sender, processed) = watch::channel(Vec::new());
         let gate = Arc::new(Semaphore::new(if open_gate { Semaphore::MAX_PERMITS } else { 0 }));
-        let Parts { queue, dead_letters, .. } = Parts::open(&settings.processor).await.unwrap();
-        let results = move |result: &ProcessingResult| {
-            assert_eq!(result.success, result.error != "poison", "{}", result.error);
-            sender.send_modify(|ids| ids.push(result.message_id.clone()));
-        };
-        let parts = Parts {
-            queue,
-            processing: Gated(Arc::clone(&gate)),
-            dead_letters,
-            results: Some(Arc::new(results)),
-        };
-        let pipeline = embedded::start_with(settings, parts).await.unwrap();
+        let processing = Gated { gate: Arc::clone(&gate), processed: sender };
+        let pipeline = embedded::start_processing(settings, processing).await.unwrap();
         let http = Client::builder(TokioExecutor::new()).build_http();
         Self { pipeline, processed, gate, http }
     }
@@ -139,6 +134,14 @@ impl Subject {
         let mut processed = self.processed.clone();
         let enough = processed.wait_for(|ids| ids.len() >= at_least);
         tokio::time::timeout(STEP_TIMEOUT, enough).await.expect("processed in time").unwrap();
+    }
+
+    async fn until_a_dead_letter(&self) {
+        let until = Instant::now() + STEP_TIMEOUT;
+        while self.pipeline.processor.dead_letters().is_empty() {
+            assert!(Instant::now() < until, "no dead letter");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Asks for statistics until nothing is left in the queue and so many are counted.
@@ -196,6 +199,7 @@ async fn ten_posts_are_ten_messages(environment: &[(&str, &str)]) {
     let answer = subject.http.request(request.body(Full::new(poison.into())).unwrap()).await.unwrap();
     assert_eq!(answer.status(), 202);
     subject.until_processed(12).await;
+    subject.until_a_dead_letter().await;
     subject.until_empty(11).await;
     let letters = subject.pipeline.processor.dead_letters();
     assert_eq!(letters.len(), 1, "{letters:?}");

@@ -293,7 +293,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let (mut settings, queue) = (crate::client::settings(), memory(10));
     let (certificates, key) = ("no/such/file".into(), "no/such/file".into());
     settings.gateway.tls = Some(TlsConfig { port: 0, certificates, key });
-    let refused = embedded::start_over(settings, queue.clone()).await;
+    let refused = embedded::start_with(settings, Parts::over(queue.clone())).await;
     assert!(refused.unwrap_err().to_string().starts_with("cannot start the gateway"));
     assert!(queue.publisher(Arc::new(())).await.is_err(), "the processor has ended");
 }

@@ -37,7 +37,7 @@ fn partitions_of(client: &ClientConfig, topic: &str) -> i32 {
 }
 
 impl Operator {
-    pub(crate) async fn of(broker: &Broker, name: &str) -> Self {
+    pub(crate) async fn connect(broker: &Broker, name: &str) -> Self {
         if broker.running.backend() == Server::Nats {
             let url = broker.nats_url();
             let stream = connect(&url).await.get_stream(name).await.unwrap();

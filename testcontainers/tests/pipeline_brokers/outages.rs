@@ -132,7 +132,7 @@ async fn suffer(seed: u64, queues: &[QueueKind], fixed: &[Outage], drawn: usize)
                 "seed {seed}: {count} over {children}, {strategy}; {outage:?} of {}",
                 broker.running.backend()
             );
-            let operator = Operator::of(broker, &name).await;
+            let operator = Operator::connect(broker, &name).await;
             match outage {
                 Outage::Kill => kill(&mut processors, broker, false).await,
                 Outage::KillAndEmpty => kill(&mut processors, broker, true).await,

@@ -46,6 +46,7 @@ impl PublishError {
 
 /// What [`Publisher::check_size`](crate::Publisher::check_size) finds over a limit. All figures are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "internal")]
 pub enum Oversize {
     /// The message, as its backend counts it.
     Message { size: usize, limit: usize },

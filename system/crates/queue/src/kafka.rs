@@ -55,6 +55,7 @@ mod spread;
 mod stats;
 mod stock;
 mod subscriber;
+#[allow(missing_docs, reason = "internal")]
 pub mod token;
 mod topic_limit;
 mod tracker;

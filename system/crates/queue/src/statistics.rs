@@ -66,6 +66,7 @@ pub struct Storage {
 /// How a consumer group divides a topic's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
+    /// The number of partitions of the topic.
     pub partitions: usize,
     /// The number of partitions of each member. Empty while the server rebalances the group.
     pub members: Vec<usize>,

@@ -95,7 +95,7 @@ impl Completions for Outcomes {
 }
 
 impl Outcomes {
-    pub(crate) fn of(&self, token: u64) -> Option<Outcome> {
+    pub(crate) fn for_token(&self, token: u64) -> Option<Outcome> {
         self.0.lock().unwrap().get(&token).copied()
     }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use queuebench_queue::QueueError;
 use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_queue::driver::Driven;
-use queuebench_queue::kafka::{Kafka, StockKafka, Transactions};
-use queuebench_queue::{Client as _, Options, QueueError};
+use queuebench_queue::kafka::{Acks, Kafka, KafkaConfig, StockKafka, Transactions};
 use queuebench_testcontainers::Server;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT_MS: u32 = 60_000;
 struct Topics {
     brokers: String,
     transactional: bool,
-    options: Options,
+    change: fn(KafkaConfig) -> KafkaConfig,
 }
 
 impl Factory for Topics {
@@ -47,7 +47,7 @@ impl Factory for Topics {
             }
             config.transactions = Some(transactions);
         }
-        Kafka::connect_with(config, self.options.clone()).await
+        Kafka::open((self.change)(config)).await
     }
 }
 
@@ -56,8 +56,7 @@ impl Factory for Topics {
 async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
     let broker = own_server(Server::Kafka).await;
     for transactional in [false, true] {
-        let topics =
-            Topics { brokers: broker.address().to_owned(), transactional, options: Options::default() };
+        let topics = Topics { brokers: broker.address().to_owned(), transactional, change: |config| config };
         let report = conformance::run_all_disturbed(&topics, async || {
             broker.restart().await.map_err(|error| error.to_string())
         });
@@ -70,8 +69,11 @@ async fn kafka_conforms_across_a_restart_with_and_without_transactions() {
 #[ignore = "needs Kafka"]
 async fn leader_only_acks_conform() {
     let config = shared_topic("leader-only");
-    let topics =
-        Topics { brokers: config.brokers, transactional: false, options: Options::default().with("acks", 1) };
+    let topics = Topics {
+        brokers: config.brokers,
+        transactional: false,
+        change: |config| KafkaConfig { acks: Some(Acks::Leader), ..config },
+    };
     Box::pin(conformance::run_all(&topics)).await.assert_passed();
 }
 
@@ -82,7 +84,7 @@ async fn share_groups_conform_across_a_restart() {
     let topics = Topics {
         brokers: broker.address().to_owned(),
         transactional: false,
-        options: share_groups(15_000, 10),
+        change: |config| share_groups(config, 15_000, 10),
     };
     let report = conformance::run_all_disturbed(&topics, async || {
         broker.restart().await.map_err(|error| error.to_string())

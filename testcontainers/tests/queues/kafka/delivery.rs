@@ -251,9 +251,9 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
         let _ = publisher.publish(Message::new("payload").with_key(key), Token(token)).await.unwrap();
         assert_eq!(publisher.flush(PATIENCE).await, 0);
     }
-    assert_eq!(outcomes.of(0), Some(Outcome::Acknowledged));
-    assert_eq!(outcomes.of(1), Some(Outcome::Rejected(RejectReason::Refused)));
-    assert_eq!(outcomes.of(2), Some(Outcome::Acknowledged));
+    assert_eq!(outcomes.for_token(0), Some(Outcome::Acknowledged));
+    assert_eq!(outcomes.for_token(1), Some(Outcome::Rejected(RejectReason::Refused)));
+    assert_eq!(outcomes.for_token(2), Some(Outcome::Acknowledged));
     queue.remove().await.unwrap();
 }
 

@@ -77,7 +77,7 @@ async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged()
     send(&publisher, [1]).await;
     eventually("an outcome", async || outcomes.len(), |count| *count == 2).await;
     broker.resume().await.unwrap();
-    assert_eq!(outcomes.of(1), Some(Outcome::Unknown(UnknownReason::TimedOut)));
+    assert_eq!(outcomes.for_token(1), Some(Outcome::Unknown(UnknownReason::TimedOut)));
 
     // Closing while the broker is gone ends at its deadline and leaves no message without an outcome.
     let (publisher, outcomes) = open_publisher(&queue).await;

@@ -78,7 +78,7 @@ async fn only_messages_over_a_lowered_limit_are_refused_and_only_until_it_is_rai
     let make = |number| message(number, number, if number % 1_000 == 0 { 200_000 } else { 30_000 });
     send(&publisher, 0..160, make).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
-    assert_eq!(outcomes.of(0), Some(Outcome::Rejected(RejectReason::TooLarge)));
+    assert_eq!(outcomes.for_token(0), Some(Outcome::Rejected(RejectReason::TooLarge)));
     assert_eq!(outcomes.count(Outcome::Acknowledged), 159);
     let refused = publisher.publish(make(1_000), Token(1_000)).await;
     assert_eq!(refused, Err(PublishError::TooLarge { size: 200_000, limit: 99_872 }));
@@ -104,7 +104,7 @@ async fn a_lowered_limit_breaks_the_order_of_no_key() {
     send(&publisher, 0..SENT, make).await;
     assert_eq!(publisher.flush(PATIENCE).await, 0);
 
-    let is_acknowledged = |number: &u64| outcomes.of(*number) == Some(Outcome::Acknowledged);
+    let is_acknowledged = |number: &u64| outcomes.for_token(*number) == Some(Outcome::Acknowledged);
     let acknowledged = outcomes.count(Outcome::Acknowledged);
     assert_eq!(acknowledged + outcomes.count(Outcome::Rejected(RejectReason::Refused)), outcomes.len());
     let stored = read(&queue, acknowledged, make).await;

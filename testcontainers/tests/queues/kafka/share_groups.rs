@@ -1,22 +1,22 @@
 //! What share groups do beyond the conformance suite.
 
-use queuebench_queue::kafka::Kafka;
-use queuebench_queue::{Client as _, Delivery, Options, Queue};
-use serde_json::json;
+use queuebench_queue::kafka::{GroupType, Kafka, KafkaConfig};
+use queuebench_queue::{Delivery, Queue};
 
 use super::common::{
     close_and_remove, eventually, number_of, options, publish_all, receive, shared_topic, subscribe,
 };
 
 /// Share groups that members join quickly.
-pub(crate) fn share_groups(lock_ms: u32, deliveries: u32) -> Options {
-    let settings = json!({
-        "share.heartbeat.interval.ms": "200",
-        "share.assignment.interval.ms": "0",
-        "share.record.lock.duration.ms": lock_ms.to_string(),
-        "share.delivery.count.limit": deliveries.to_string(),
-    });
-    Options::default().with("group_type", "share").with("group_settings", settings)
+pub(crate) fn share_groups(config: KafkaConfig, lock_ms: u32, deliveries: u32) -> KafkaConfig {
+    let settings = [
+        ("share.heartbeat.interval.ms", 200),
+        ("share.assignment.interval.ms", 0),
+        ("share.record.lock.duration.ms", lock_ms),
+        ("share.delivery.count.limit", deliveries),
+    ];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_string()));
+    KafkaConfig { group_type: Some(GroupType::Share), group_settings: Some(settings.into()), ..config }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -24,7 +24,7 @@ pub(crate) fn share_groups(lock_ms: u32, deliveries: u32) -> Options {
 async fn two_members_hold_messages_of_one_partition_and_what_was_accepted_stays_so() {
     let mut config = shared_topic("qb-one-partition");
     config.partitions = 1;
-    let queue = Kafka::connect_with(config, share_groups(60_000, 10)).await.unwrap();
+    let queue = Kafka::open(share_groups(config, 60_000, 10)).await.unwrap();
     publish_all(&queue, 0..1).await;
     let mut first = subscribe(&queue).await;
     let held = receive(&mut first).await;
@@ -49,7 +49,7 @@ async fn two_members_hold_messages_of_one_partition_and_what_was_accepted_stays_
 #[ignore = "needs Kafka"]
 async fn a_paused_member_does_not_use_up_the_deliveries_of_a_message() {
     let config = shared_topic("qb-paused");
-    let queue = Kafka::connect_with(config, share_groups(1_000, 3)).await.unwrap();
+    let queue = Kafka::open(share_groups(config, 1_000, 3)).await.unwrap();
     let mut member = subscribe(&queue).await;
     publish_all(&queue, 0..1).await;
     eventually("the end of the lock", async || queue.client_errors().count(), |errors| *errors > 0).await;
@@ -63,7 +63,7 @@ async fn a_paused_member_does_not_use_up_the_deliveries_of_a_message() {
 #[ignore = "needs Kafka"]
 async fn a_group_setting_that_the_broker_refuses_is_named() {
     let config = shared_topic("qb-refused");
-    let queue = Kafka::connect_with(config, share_groups(30_000, 999)).await.unwrap();
+    let queue = Kafka::open(share_groups(config, 30_000, 999)).await.unwrap();
     let error = queue.subscriber(options(queue.config())).await.unwrap_err().to_string();
     assert!(error.contains("share.delivery.count.limit"), "{error}");
     close_and_remove(&queue).await;

@@ -106,9 +106,10 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     for number in [11, 12] {
         send_and_flush(&publisher, [number]).await;
     }
-    let first = if outcomes.of(11) == Some(Outcome::Rejected(RejectReason::NotSent)) { 12 } else { 11 };
+    let first =
+        if outcomes.for_token(11) == Some(Outcome::Rejected(RejectReason::NotSent)) { 12 } else { 11 };
     for number in first..=12 {
-        assert_eq!(outcomes.of(number as u64), Some(Outcome::Acknowledged));
+        assert_eq!(outcomes.for_token(number as u64), Some(Outcome::Acknowledged));
         assert_eq!(take(&mut reader).await, number, "something of an aborted group was seen");
     }
     assert!(stays_silent(&mut reader).await);
@@ -125,12 +126,12 @@ async fn a_second_producer_of_the_same_name_fences_the_first() {
     let new = open(config).await;
     let (new_publisher, new_outcomes) = open_publisher(&new).await;
     send_and_flush(&new_publisher, [1]).await;
-    assert_eq!(new_outcomes.of(1), Some(Outcome::Acknowledged));
+    assert_eq!(new_outcomes.for_token(1), Some(Outcome::Acknowledged));
     send_and_flush(&old_publisher, [2]).await;
     assert!(
-        matches!(old_outcomes.of(2), Some(Outcome::Unknown(_) | Outcome::Rejected(_))),
+        matches!(old_outcomes.for_token(2), Some(Outcome::Unknown(_) | Outcome::Rejected(_))),
         "{:?}",
-        old_outcomes.of(2)
+        old_outcomes.for_token(2)
     );
     let error = old_publisher.publish(numbered(3), Token(3)).await.unwrap_err();
     assert!(matches!(error, PublishError::Client { .. }), "{error}");

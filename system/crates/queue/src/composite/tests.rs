@@ -4,7 +4,9 @@ use std::sync::atomic::AtomicU8;
 use super::*;
 use crate::memory::{MemoryPublisher, MemorySubscriber};
 use crate::message::Message;
-use crate::{Acknowledge, Memory, MemoryConfig, Outcome, Producer, PublishError, Publisher, Submitted};
+use crate::{
+    Acknowledge, Memory, MemoryConfig, Outcome, Producer, PublishError, Publisher, Submitted, Token,
+};
 
 mod publishing;
 mod receiving;

@@ -341,7 +341,7 @@ mod tests {
         std::thread::sleep(Duration::from_millis(100));
         outcomes.try_iter().for_each(drop);
 
-        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| assert_eq!(core.window().try_enter(), Ok(HandOver::Taken)));
+        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| assert_eq!(core.window().try_enter(), Ok(true)));
         publish().await;
         assert!(outcomes.recv_timeout(Duration::from_millis(200)).is_err());
         (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| core.window().leave());
