@@ -46,14 +46,16 @@ impl Health {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
+    /// Whether a child is down, and its next probe is not due yet.
+    fn is_left_out(&self, next_try_ms: &AtomicU64) -> bool {
+        let next_try = next_try_ms.load(Ordering::Relaxed);
+        next_try != UP && self.now_ms() < next_try
+    }
+
     /// Chooses the children for the next message. With `all_needed`, a child is probed only if no other is skipped.
     /// Otherwise the probe would be wasted, and children that went down at different times would never be due together.
     pub(super) fn plan(&self, all_needed: bool) -> Plan {
-        let is_left_out = |next: &AtomicU64| {
-            let next_try = next.load(Ordering::Relaxed);
-            next_try != UP && self.now_ms() < next_try
-        };
-        let mut may_probe = !(all_needed && self.next_try_ms.iter().any(is_left_out));
+        let mut may_probe = !(all_needed && self.next_try_ms.iter().any(|next| self.is_left_out(next)));
         let mut plan = Plan { tried: ChildSet::default(), probes: ChildSet::default() };
         for (child, next) in self.next_try_ms.iter().enumerate() {
             let next_try = next.load(Ordering::Relaxed);

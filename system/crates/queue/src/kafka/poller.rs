@@ -40,39 +40,50 @@ const MARKED_STORE_INTERVAL: Duration = Duration::from_millis(20);
 /// broker's default interval.
 pub(super) const HEARTBEATS: Duration = Duration::from_secs(15);
 
+/// What a member offers to its group at first.
+const FIRST_ASSIGNORS: Assignors = Assignors::Cooperative;
+
 /// Starts the thread. `joined` receives the result of joining the group.
 pub(super) fn start(
     config: &KafkaConfig,
     shared: Arc<Membership>,
     joined: oneshot::Sender<Result<(), QueueError>>,
 ) -> Result<(), QueueError> {
-    let assignors = Assignors::Cooperative;
-    let consumer = member(config, &shared, assignors).map_err(|error| failed(error.to_string()))?;
+    let consumer = member(config, &shared, FIRST_ASSIGNORS).map_err(|error| failed(error.to_string()))?;
     let config = config.clone();
-    let poll = move || {
-        // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
-        let _end = EndOnDrop(Arc::clone(&shared));
-        shared.register_poller();
-        let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
-        *shared.route.lock() = Some(Arc::clone(&route));
-        let mut poller = Poller {
-            unroute: RouteGuard(Arc::clone(&shared)),
-            queue: FetchQueue::new(route, BATCH),
-            shared: Arc::clone(&shared),
-            consumer,
-            fetched: Vec::with_capacity(BATCH),
-            joining: Some(PendingJoin { joined, started: Instant::now() }),
-            config,
-            assignors,
-        };
-        if let Err(error) = poller.consumer.subscribe(&[shared.topic.as_str()]) {
-            shared.end(SubscribeError::Client { backend: BACKEND, reason: error.to_string() });
-            return;
-        }
-        poller.run();
-        poller.leave();
+    blocking::spawn("poll", Box::new(move || run_member(config, &shared, consumer, joined)))
+        .map(drop)
+        .map_err(failed)
+}
+
+/// The member's thread: joins the group, fetches until the subscriber stops, and leaves.
+fn run_member(
+    config: KafkaConfig,
+    shared: &Arc<Membership>,
+    consumer: Arc<BaseConsumer<GroupEvents>>,
+    joined: oneshot::Sender<Result<(), QueueError>>,
+) {
+    // Ends the subscription even if this thread panics, so that the subscriber does not wait for ever.
+    let _end = EndOnDrop(Arc::clone(shared));
+    shared.register_poller();
+    let Some(route) = Route::new(&consumer).map(Arc::new) else { return };
+    *shared.route.lock() = Some(Arc::clone(&route));
+    let mut poller = Poller {
+        unroute: RouteGuard(Arc::clone(shared)),
+        queue: FetchQueue::new(route, BATCH),
+        shared: Arc::clone(shared),
+        consumer,
+        fetched: Vec::with_capacity(BATCH),
+        joining: Some(PendingJoin { joined, started: Instant::now() }),
+        config,
+        assignors: FIRST_ASSIGNORS,
     };
-    blocking::spawn("poll", Box::new(poll)).map(drop).map_err(failed)
+    if let Err(error) = poller.consumer.subscribe(&[shared.topic.as_str()]) {
+        shared.end(SubscribeError::Client { backend: BACKEND, reason: error.to_string() });
+        return;
+    }
+    poller.run();
+    poller.leave();
 }
 
 /// Whether librdkafka skips a batch after this error. Its messages would then look lost.

@@ -37,6 +37,19 @@ pub(super) struct Connection {
     pub(super) topic: Arc<TopicHandle<Reports>>,
 }
 
+impl Connection {
+    fn open(
+        config: &KafkaConfig,
+        properties: &ClientConfig,
+        reports: &Reports,
+        adapts_linger: bool,
+    ) -> Result<Self, QueueError> {
+        let topic = Arc::new(connect(config, properties, reports.for_another_producer())?);
+        let flusher = if adapts_linger { Some(Flusher::start(Arc::clone(&topic))?) } else { None };
+        Ok(Self { flusher, topic })
+    }
+}
+
 impl Producers {
     /// Creates the producers and blocks until they can send without delay.
     pub(super) fn connect(
@@ -48,24 +61,22 @@ impl Producers {
         let mut properties = spread.config_of_each(config).producer(number);
         properties
             .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
-        let connect_one = || {
-            let topic = Arc::new(connect(config, &properties, reports.for_another_producer())?);
-            let flusher = if adapts_linger { Some(Flusher::start(Arc::clone(&topic))?) } else { None };
-            Ok::<_, QueueError>(Connection { flusher, topic })
-        };
         // Each takes several round trips, so all connect at once.
-        let connections = std::thread::scope(|scope| {
-            let mut others = Vec::new();
-            for _ in 1..spread.connections {
-                others.push(std::thread::Builder::new().spawn_scoped(scope, connect_one));
-            }
-            let mut all = vec![connect_one()?];
-            for other in others {
-                let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
-                all.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-            }
-            Ok::<_, QueueError>(all)
-        })?;
+        let connections =
+            std::thread::scope(|scope| {
+                let mut others = Vec::new();
+                for _ in 1..spread.connections {
+                    others.push(std::thread::Builder::new().spawn_scoped(scope, || {
+                        Connection::open(config, &properties, reports, adapts_linger)
+                    }));
+                }
+                let mut all = vec![Connection::open(config, &properties, reports, adapts_linger)?];
+                for other in others {
+                    let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
+                    all.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+                }
+                Ok::<_, QueueError>(all)
+            })?;
         let sticky = StickyPartition::among(spread.partitions);
         Ok(Self { connections, layout, sticky })
     }
@@ -107,6 +118,15 @@ impl Producers {
     }
 }
 
+fn unreachable(config: &KafkaConfig, started: Instant, status: &super::ClientStatus) -> QueueError {
+    QueueError::Unreachable {
+        backend: BACKEND,
+        address: config.brokers.clone(),
+        waited: started.elapsed(),
+        reason: status.recent_errors(),
+    }
+}
+
 /// Creates a native producer and blocks until it can send without delay.
 fn connect(
     config: &KafkaConfig,
@@ -117,12 +137,6 @@ fn connect(
     let limit = config.connect_timeout();
     let status = Arc::clone(&context.status);
     let transaction = context.transaction.clone();
-    let unreachable = || QueueError::Unreachable {
-        backend: BACKEND,
-        address: config.brokers.clone(),
-        waited: started.elapsed(),
-        reason: status.recent_errors(),
-    };
     let producer: Arc<ThreadedProducer<Reports>> =
         token::create(properties, context).map_err(|error| failed(error.to_string()))?;
     if let Some(transaction) = &transaction {
@@ -133,12 +147,12 @@ fn connect(
     // Without this the first message would wait for the partitions' leaders.
     if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
         tracing::debug!(%error, "no metadata for a new producer");
-        return Err(unreachable());
+        return Err(unreachable(config, started, &status));
     }
     // An idempotent producer would also wait for its id, which takes half a second.
     while !config.is_leader_only() && !status.producer_ready() {
         if started.elapsed() >= limit {
-            return Err(unreachable());
+            return Err(unreachable(config, started, &status));
         }
         std::thread::sleep(Duration::from_millis(5));
     }

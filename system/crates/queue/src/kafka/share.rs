@@ -53,19 +53,32 @@ pub(super) fn start(
     joined: oneshot::Sender<Result<(), QueueError>>,
 ) -> Result<(), QueueError> {
     let config = config.clone();
-    let run = move || {
-        let _end = EndOnDrop(Arc::clone(&shared));
-        shared.register_poller();
-        // The caller may have stopped waiting; dropping the subscriber stops this thread.
-        match Member::join(&config, prefetch, &shared) {
-            Ok(member) => {
-                drop(joined.send(Ok(())));
-                member.run();
-            }
-            Err(error) => drop(joined.send(Err(error))),
+    blocking::spawn("share", Box::new(move || run_member(&config, prefetch, &shared, joined)))
+        .map(drop)
+        .map_err(failed)
+}
+
+/// The member's thread.
+fn run_member(
+    config: &KafkaConfig,
+    prefetch: usize,
+    shared: &Arc<Membership>,
+    joined: oneshot::Sender<Result<(), QueueError>>,
+) {
+    let _end = EndOnDrop(Arc::clone(shared));
+    shared.register_poller();
+    // The caller may have stopped waiting; dropping the subscriber stops this thread.
+    match Member::join(config, prefetch, shared) {
+        Ok(member) => {
+            drop(joined.send(Ok(())));
+            member.run();
         }
-    };
-    blocking::spawn("share", Box::new(run)).map(drop).map_err(failed)
+        Err(error) => drop(joined.send(Err(error))),
+    }
+}
+
+fn cannot_join(group: &str, why: &str) -> String {
+    format!("cannot join share group `{group}`: {why}")
 }
 
 struct Member<'a> {
@@ -96,10 +109,12 @@ impl<'a> Member<'a> {
             committed_at: started,
             commit_interval: Duration::from_millis(config.commit_interval_ms.into()),
         };
-        let cannot_join = |why: String| format!("cannot join share group `{}`: {why}", shared.group);
-        member.consumer.subscribe(&shared.topic).map_err(|error| failed(cannot_join(error.to_string())))?;
+        member
+            .consumer
+            .subscribe(&shared.topic)
+            .map_err(|error| failed(cannot_join(&shared.group, &error.to_string())))?;
         while !status.has_partitions() && member.open.is_empty() {
-            member.fetch().map_err(|why| failed(cannot_join(why)))?;
+            member.fetch().map_err(|why| failed(cannot_join(&shared.group, &why)))?;
             if shared.phase() != Phase::Running {
                 return Err(QueueError::Closed(BACKEND));
             }
@@ -108,11 +123,14 @@ impl<'a> Member<'a> {
             }
             let waited = config.connect_timeout() + HEARTBEATS;
             if started.elapsed() >= waited {
-                let reason = cannot_join(format!(
-                    "no partition was assigned, as happens with fewer brokers than \
+                let reason = cannot_join(
+                    &shared.group,
+                    &format!(
+                        "no partition was assigned, as happens with fewer brokers than \
                      share.coordinator.state.topic.replication.factor; {}",
-                    status.recent_errors()
-                ));
+                        status.recent_errors()
+                    ),
+                );
                 return Err(QueueError::Unreachable {
                     backend: BACKEND,
                     address: config.brokers.clone(),

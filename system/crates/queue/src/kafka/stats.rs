@@ -171,16 +171,20 @@ impl ClientStatus {
     /// The reconnects since the last report. When all brokers are down, librdkafka forgets them and counts from zero.
     fn new_reconnects(&self, report: &Report) -> u64 {
         // Connections of librdkafka's bootstrap entry (node -1) end when the real broker is known.
-        let connected = || report.brokers.values().filter(|broker| broker.nodeid >= 0 && broker.connects > 0);
+        let connected = report.brokers.values().filter(|broker| broker.nodeid >= 0 && broker.connects > 0);
         let mut known = self.brokers.lock();
         for (id, last) in known.iter_mut() {
-            if !connected().any(|now| now.nodeid == *id && now.tx >= last.tx) {
+            if !connected.clone().any(|now| now.nodeid == *id && now.tx >= last.tx) {
                 last.connects = 0;
             }
         }
-        // A first connection to a broker is no reconnect.
-        let mut counted = |now: &Broker| known.insert(now.nodeid, *now).map_or(1, |last| last.connects);
-        connected().map(|now| now.connects.saturating_sub(counted(now))).sum()
+        let mut reconnects = 0;
+        for now in connected {
+            // A first connection to a broker is no reconnect.
+            let counted = known.insert(now.nodeid, *now).map_or(1, |last| last.connects);
+            reconnects += now.connects.saturating_sub(counted);
+        }
+        reconnects
     }
 
     /// Whether the reports show that any message went out in the last `period`.

@@ -106,13 +106,11 @@ impl Driver for StockKafka {
         message: Message,
     ) -> DriverResult<impl Future<Output = Outcome> + use<>> {
         let mut record = FutureRecord::to(&producer.1).payload(&*message.payload);
-        record.key = Some(&*message.key).filter(|key| !key.is_empty());
-        let id = (!message.id.is_empty()).then(|| (ID_HEADER.into(), message.id.as_bytes()));
-        for (key, value) in
-            message.headers.iter().map(|(key, value)| (String::from_utf8_lossy(key), &**value)).chain(id)
-        {
-            let headers = record.headers.take().unwrap_or_else(OwnedHeaders::new);
-            record.headers = Some(headers.insert(Header { key: &key, value: Some(value) }));
+        if !message.key.is_empty() {
+            record.key = Some(&*message.key);
+        }
+        if !message.headers.is_empty() || !message.id.is_empty() {
+            record.headers = Some(headers_with_id(&message));
         }
         let sent = loop {
             match producer.0.send_result(record) {
@@ -200,6 +198,18 @@ impl Driver for StockKafka {
     async fn remove(&self) -> Result<(), QueueError> {
         self.0.remove().await
     }
+}
+
+/// The message's headers, and after them its id.
+fn headers_with_id(message: &Message) -> OwnedHeaders {
+    let mut headers = OwnedHeaders::new();
+    for (name, value) in &message.headers {
+        headers = headers.insert(Header { key: &String::from_utf8_lossy(name), value: Some(&**value) });
+    }
+    if !message.id.is_empty() {
+        headers = headers.insert(Header { key: ID_HEADER, value: Some(message.id.as_bytes()) });
+    }
+    headers
 }
 
 /// An absent part of a record is empty.

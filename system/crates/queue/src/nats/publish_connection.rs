@@ -123,29 +123,25 @@ impl PublishConnection {
         token: Token,
         owner: &Arc<Owner>,
     ) -> Result<Submitted, PublishError> {
-        let refuse = |error| {
-            self.counters.refused.fetch_add(1, Relaxed);
-            Err(error)
-        };
         if self.slots.pool.is_closed() {
-            return refuse(PublishError::Closed);
+            return self.refuse(PublishError::Closed);
         }
         let size = match headers::check(&message) {
             Ok(header_bytes) => header_bytes + message.payload.len(),
-            Err(error) => return refuse(error),
+            Err(error) => return self.refuse(error),
         };
         let limit = self.max_payload();
         if size > limit {
-            return refuse(PublishError::TooLarge { size, limit });
+            return self.refuse(PublishError::TooLarge { size, limit });
         }
-        let Some(slot) = self.slots.reserve().await else { return refuse(PublishError::Closed) };
+        let Some(slot) = self.slots.reserve().await else { return self.refuse(PublishError::Closed) };
         let payload = message.payload.clone();
         let header_map = headers::build(&message);
         let order = self.slots.next_order();
         let session = match self.accept(slot, order, message, token, owner) {
             State::Up(session) => session,
             State::Down => return Ok(Submitted::Pending),
-            State::Ended => return refuse(PublishError::Closed),
+            State::Ended => return self.refuse(PublishError::Closed),
         };
         let mut guard =
             WithdrawOnCancel { connection: self, slot, order, session: session.number, done: false };
@@ -159,6 +155,12 @@ impl PublishConnection {
             );
         }
         Ok(Submitted::Pending)
+    }
+
+    /// Counts a message that is not accepted.
+    fn refuse(&self, error: PublishError) -> Result<Submitted, PublishError> {
+        self.counters.refused.fetch_add(1, Relaxed);
+        Err(error)
     }
 
     /// Fills a reserved slot, and returns the state in which it did so. If the connection has ended, the message is not

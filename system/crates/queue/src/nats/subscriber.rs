@@ -167,44 +167,52 @@ impl NatsSubscriber {
 
     /// Turns a data message into a delivery, or handles a status message.
     fn accept(&mut self, message: Message) -> Option<NatsDelivery> {
-        let Some(status) = message.status else {
-            self.requested_bytes = self.requested_bytes.saturating_sub(message.length);
-            // The server sends no status after a message that uses up the bytes exactly.
-            self.requested = if self.requested_bytes == 0 { 0 } else { self.requested.saturating_sub(1) };
-            self.refusals = 0;
-            if !std::mem::replace(&mut self.flowing, true) {
-                self.check.reset();
-            }
-            let body = headers::read(message.headers.as_ref(), message.payload);
-            return Some(NatsDelivery::new(body, message.reply, &self.context));
-        };
-        self.last_heard = Instant::now();
-        match status {
-            StatusCode::IDLE_HEARTBEAT => {}
-            StatusCode::NO_RESPONDERS => {
-                self.requested = 0;
-                self.consumer_may_be_gone = true;
-            }
-            _ => {
-                let unused = message
-                    .headers
-                    .as_ref()
-                    .and_then(|headers| headers.get("Nats-Pending-Messages"))
-                    .and_then(|value| value.as_str().parse::<usize>().ok());
-                self.requested = unused.map_or(0, |unused| self.requested.saturating_sub(unused));
-                let reason = message.description.unwrap_or_default();
-                let is_filled = REQUEST_IS_FILLED.contains(&reason.as_str());
-                if !is_filled && !matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
-                    self.context.counters.errors.note("receiving", &format_args!("{status} {reason}"));
-                    self.consumer_may_be_gone |= reason != NEW_LEADER;
-                    if status.as_u16() == 400 || reason.starts_with("Exceeded") {
-                        self.refusals += 1;
-                        self.refusal = reason;
-                    }
-                }
-            }
+        if let Some(status) = message.status {
+            self.handle_status(status, message);
+            return None;
         }
-        None
+        self.requested_bytes = self.requested_bytes.saturating_sub(message.length);
+        // The server sends no status after a message that uses up the bytes exactly.
+        self.requested = if self.requested_bytes == 0 { 0 } else { self.requested.saturating_sub(1) };
+        self.refusals = 0;
+        if !self.flowing {
+            self.flowing = true;
+            self.check.reset();
+        }
+        let body = headers::read(message.headers.as_ref(), message.payload);
+        Some(NatsDelivery::new(body, message.reply, &self.context))
+    }
+
+    /// Every status but a heartbeat ends the open request.
+    fn handle_status(&mut self, status: StatusCode, message: Message) {
+        self.last_heard = Instant::now();
+        if status == StatusCode::IDLE_HEARTBEAT {
+            return;
+        }
+        if status == StatusCode::NO_RESPONDERS {
+            self.requested = 0;
+            self.consumer_may_be_gone = true;
+            return;
+        }
+        let unused = message
+            .headers
+            .as_ref()
+            .and_then(|headers| headers.get("Nats-Pending-Messages"))
+            .and_then(|value| value.as_str().parse::<usize>().ok());
+        self.requested = unused.map_or(0, |unused| self.requested.saturating_sub(unused));
+        let reason = message.description.unwrap_or_default();
+        let is_filled = REQUEST_IS_FILLED.contains(&reason.as_str());
+        if is_filled || matches!(status, StatusCode::TIMEOUT | StatusCode::NOT_FOUND) {
+            return;
+        }
+        self.context.counters.errors.note("receiving", &format_args!("{status} {reason}"));
+        if reason != NEW_LEADER {
+            self.consumer_may_be_gone = true;
+        }
+        if status.as_u16() == 400 || reason.starts_with("Exceeded") {
+            self.refusals += 1;
+            self.refusal = reason;
+        }
     }
 
     /// Like `accept`, and also acknowledges the delivery if `on_receipt` is set.
@@ -303,19 +311,25 @@ impl NatsSubscriber {
                     self.requested = 0;
                     self.context.history.reconnected();
                 }
-                Wake::Check if std::mem::take(&mut self.flowing) => self.last_heard = Instant::now(),
-                Wake::Check if self.has_lost_its_leader() => self.requested = 0,
-                Wake::Check => {
-                    if self.requested > 0 && self.last_heard.elapsed() > SILENCE {
-                        self.context.counters.errors.note("receiving", &"the server sent no heartbeat");
-                        self.requested = 0;
-                    } else if self.requested > 0 && self.config.replicas == 1 {
-                        // Without elections only silence matters, and thousands of idle subscribers need not wake for less.
-                        self.check.reset_at(self.last_heard + SILENCE + CHECK / 2);
-                    }
-                }
+                Wake::Check => self.check_request(),
                 Wake::Answered | Wake::Closed => {}
             }
+        }
+    }
+
+    /// Gives the open request up if it went to an earlier leader, or if the server has fallen silent.
+    fn check_request(&mut self) {
+        if self.flowing {
+            self.flowing = false;
+            self.last_heard = Instant::now();
+        } else if self.has_lost_its_leader() {
+            self.requested = 0;
+        } else if self.requested > 0 && self.last_heard.elapsed() > SILENCE {
+            self.context.counters.errors.note("receiving", &"the server sent no heartbeat");
+            self.requested = 0;
+        } else if self.requested > 0 && self.config.replicas == 1 {
+            // Without elections only silence matters, and thousands of idle subscribers need not wake for less.
+            self.check.reset_at(self.last_heard + SILENCE + CHECK / 2);
         }
     }
 
