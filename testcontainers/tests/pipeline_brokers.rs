@@ -58,23 +58,32 @@ async fn broker(backend: Server) -> Running {
 const POISON: &[u8] = b"poison";
 
 /// Standard processing that blocks until the test releases it, one message at a time.
-struct Gated {
-    gate: Arc<Semaphore>,
-    /// The ids of the messages that have passed the gate.
-    processed: watch::Sender<Vec<String>>,
-}
+struct Gated(Arc<Semaphore>);
 
 impl Processing for Gated {
     async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
-        let Ok(permit) = self.gate.acquire().await else {
+        let Ok(permit) = self.0.acquire().await else {
             return Err(ProcessingError::Retry("the gate is gone".to_owned()));
         };
         permit.forget();
-        self.processed.send_modify(|ids| ids.push(message.id.clone()));
         if message.payload == POISON {
             return Err(ProcessingError::Fatal("poison".to_owned()));
         }
         Prefix.process(message).await
+    }
+}
+
+/// Notes the id of each message that has passed the gate.
+struct NotingIds {
+    gated: Gated,
+    processed: watch::Sender<Vec<String>>,
+}
+
+impl Processing for NotingIds {
+    async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
+        let result = self.gated.process(message).await;
+        self.processed.send_modify(|ids| ids.push(message.id.clone()));
+        result
     }
 }
 
@@ -98,7 +107,7 @@ impl Subject {
         (settings.processor.workers, settings.processor.batch, settings.processor.prefetch) = (2, 1, 8);
         let (sender, processed) = watch::channel(Vec::new());
         let gate = Arc::new(Semaphore::new(if open_gate { Semaphore::MAX_PERMITS } else { 0 }));
-        let processing = Gated { gate: Arc::clone(&gate), processed: sender };
+        let processing = NotingIds { gated: Gated(Arc::clone(&gate)), processed: sender };
         let pipeline = embedded::start_processing(settings, processing).await.unwrap();
         let http = Client::builder(TokioExecutor::new()).build_http();
         Self { pipeline, processed, gate, http }

@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_refusal_of_tls_shows_no_password() {
-        let error = super::provider("test", "HTTPS://me:hunter2@localhost:4317").unwrap_err().to_string();
+        let error = provider("test", "HTTPS://me:hunter2@localhost:4317").unwrap_err().to_string();
         assert!(error.contains("https://…@localhost:4317") && !error.contains("hunter2"), "{error}");
     }
 }
