@@ -79,14 +79,14 @@ pub(super) fn build(message: &Message) -> Option<HeaderMap> {
         if fits_a_header(message.id.as_bytes()) {
             map.insert(NATS_MESSAGE_ID, message.id.as_str());
         } else {
-            map.insert(NATS_MESSAGE_ID, to_hex(message.id.as_bytes()).as_str());
+            map.insert(NATS_MESSAGE_ID, hex::encode(message.id.as_bytes()).as_str());
             map.insert(HeaderName::from_static(ID_HEX), "1");
         }
     }
     if !message.key.is_empty() {
         match std::str::from_utf8(&message.key) {
             Ok(text) if fits_a_header(&message.key) => map.insert(HeaderName::from_static(KEY), text),
-            _ => map.insert(HeaderName::from_static(KEY_HEX), to_hex(&message.key).as_str()),
+            _ => map.insert(HeaderName::from_static(KEY_HEX), hex::encode(&message.key).as_str()),
         }
     }
     for (name, value) in &message.headers {
@@ -129,17 +129,9 @@ fn line(name: &str, value_len: usize) -> usize {
     name.len() + value_len + 4
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
+/// Empty if another client has put something else into our header.
 fn from_hex(text: &str) -> Bytes {
-    let digit = |c: u8| char::from(c).to_digit(16).and_then(|d| u8::try_from(d).ok()).unwrap_or(0);
-    text.as_bytes()
-        .chunks_exact(2)
-        .map(|pair| digit(pair[0]) << 4 | digit(pair[1]))
-        .collect::<Vec<_>>()
-        .into()
+    hex::decode(text).unwrap_or_default().into()
 }
 
 fn invalid(reason: &str) -> PublishError {
