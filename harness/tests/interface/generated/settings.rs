@@ -6,29 +6,29 @@ use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{Addresses, SubjectRequest, configure};
 use queuebench_queue::QueueConfig;
 
-use super::comments::{Member, listed, members, spelt};
+use super::comments::{Member, members, spelt};
 use super::{MADE_BY, assert_current, row, source};
 
 /// Each backend, the type of its settings, and the files of `system/crates/queue/src` that describe them.
 const BACKENDS: [(&str, &str, &[&str]); 7] = [
-    ("kafka", "KafkaConfig", &["kafka/config.rs", "kafka/client.rs", "client.rs"]),
-    ("nats", "NatsConfig", &["nats/config.rs", "nats/config/access.rs", "nats/client.rs", "client.rs"]),
-    ("postgres", "PostgresConfig", &["postgres/config.rs", "postgres/client.rs", "wire.rs"]),
+    ("kafka", "KafkaConfig", &["kafka/config.rs"]),
+    ("nats", "NatsConfig", &["nats/config.rs", "nats/config/access.rs"]),
+    ("postgres", "PostgresConfig", &["postgres/config.rs", "wire.rs"]),
     ("rabbitmq", "RabbitmqConfig", &["rabbitmq/config.rs", "wire.rs"]),
-    ("redis", "RedisConfig", &["redis/config.rs", "redis/client.rs", "wire.rs"]),
+    ("redis", "RedisConfig", &["redis/config.rs", "wire.rs"]),
     ("composite", "CompositeConfig", &["composite/config.rs", "composite/strategy.rs"]),
     ("memory", "MemoryConfig", &["memory.rs"]),
 ];
 
 /// A profile says these in the keys that every system has, which the page of the profile explains.
 const OF_EVERY_SYSTEM: [&str; 5] = ["address", "brokers", "durability", "replicas", "servers"];
-/// The address and the variables of a server give these. The page only names them.
+/// The address and the variables of a server usually give these, so they come last.
 const OF_THE_LOG_IN: [&str; 7] = ["auth", "database", "password", "sasl", "tls", "user", "vhost"];
 
 /// A field's comment, and the values or keys of its type.
 fn meaning(source: &str, field: &Member) -> String {
     let mut text = field.comment.clone();
-    for name in field.types.iter().filter(|_| field.name != "client") {
+    for name in &field.types {
         for variant in members(source, &format!("pub enum {name}")) {
             let _ = write!(text, "<br>`{}`: {}", spelt(&variant.name, '-'), variant.comment);
         }
@@ -51,35 +51,32 @@ fn the_reference_explains_every_setting_of_every_backend() {
         "# Client settings\n\n{MADE_BY}\n\n\
          Give one with `--set kafka.linger_ms=5`, or in a profile:\n\n    [subjects.kafka]\n    linger_ms = 5\n\n\
          The defaults are those of the profile `standard`. Without a name for a topic, stream, table or exchange, each trial \
-         creates its own. The log-in and TLS usually come from [the address and variables](../guide/your-broker.md#log-in); \
-         `cargo doc -p queuebench-queue` describes their keys.\n"
+         creates its own. The log-in and TLS usually come from [the address and variables](../guide/your-broker.md#log-in). \
+         Their keys are at the end of each table.\n"
     );
     let profile = Profile::load("standard", |_| ()).unwrap();
     for (backend, config, files) in BACKENDS {
         let source = source("system/crates/queue/src", files);
-        let fields = members(&source, &format!("pub struct {config}"));
+        let mut fields = members(&source, &format!("pub struct {config}"));
         assert!(!fields.is_empty(), "{config} is not in {files:?}");
-        let options = listed(&source);
         let request = SubjectRequest::new(backend, &profile, None).unwrap();
         let configured = configure(&request, &profile, Addresses::default(), "trialname").unwrap();
         let settings = &configured[backend];
         assert!(settings.is_object(), "{configured}");
 
         let _ = write!(page, "\n## {backend}\n\n| key | default | meaning |\n|---|---|---|\n");
-        let mut keys: Vec<&str> = fields.iter().map(|field| field.name.as_str()).collect();
         for key in QueueConfig::keys(backend) {
-            if !keys.contains(&key) {
-                keys.push(key);
-            }
+            assert!(
+                fields.iter().any(|field| field.name == key),
+                "`{key}` of {backend} is no field of {config}"
+            );
         }
-        keys.retain(|key| !OF_EVERY_SYSTEM.contains(key));
-        let (of_log_in, others): (Vec<_>, Vec<_>) =
-            keys.into_iter().partition(|key| OF_THE_LOG_IN.contains(key));
-        for key in others {
-            let option = options.iter().find(|(name, _)| name == key).map(|(_, meaning)| meaning.clone());
-            let field = fields.iter().find(|field| field.name == key);
-            let meaning = option.or_else(|| Some(meaning(&source, field?)));
-            let meaning = meaning.unwrap_or_else(|| panic!("no comment explains `{key}` of {backend}"));
+        fields.retain(|field| !OF_EVERY_SYSTEM.contains(&field.name.as_str()));
+        fields.sort_by_key(|field| OF_THE_LOG_IN.contains(&field.name.as_str()));
+        for field in &fields {
+            let key = field.name.as_str();
+            assert!(!field.comment.is_empty(), "no comment explains `{key}` of {backend}");
+            let meaning = meaning(&source, field);
             let value = &settings[key];
             let is_of_trial =
                 ["children", "monitor_url"].contains(&key) || value.to_string().contains("trialname");
@@ -88,9 +85,6 @@ fn the_reference_explains_every_setting_of_every_backend() {
                 (true, _) => row(&[&format!("`{key}`"), "", &meaning]),
                 _ => row(&[&format!("`{key}`"), &format!("`{value}`"), &without_default(&meaning)]),
             };
-        }
-        if !of_log_in.is_empty() {
-            let _ = write!(page, "\nFor the log-in: `{}`.\n", of_log_in.join("`, `"));
         }
     }
     assert_current("docs/reference/settings.md", &page);
