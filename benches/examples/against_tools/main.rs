@@ -192,7 +192,7 @@ fn own_cpu_s() -> Result<f64, BoxError> {
 
 /// The CPU time of the programs that have ended.
 fn children_cpu_s() -> Result<f64, BoxError> {
-    let own = queuebench_os::process::of(queuebench_os::process::own_pid());
+    let own = queuebench_os::process::by_pid(queuebench_os::process::own_pid());
     Ok(own
         .and_then(|own| own.cpu_of_children)
         .ok_or("only Linux tells the CPU time of ended programs")?

@@ -61,7 +61,7 @@ pub(super) fn children_of(pid: u32) -> Vec<u32> {
 }
 
 pub(super) fn is_running(pid: u32) -> bool {
-    queuebench_os::process::of(pid.cast_signed()).is_some_and(|it| !it.has_ended)
+    queuebench_os::process::by_pid(pid.cast_signed()).is_some_and(|it| !it.has_ended)
 }
 
 pub(super) fn wait_until(what: &str, condition: impl FnMut() -> bool) {

@@ -68,7 +68,7 @@ async fn fill(cluster: &Cluster, count: u32) {
 fn report_memory(cluster: &Cluster, when: &str) -> f64 {
     let mut most = 0.0f64;
     for index in 0..cluster.members.len() {
-        let member = queuebench_os::process::of(cluster.pid(index).cast_signed()).unwrap();
+        let member = queuebench_os::process::by_pid(cluster.pid(index).cast_signed()).unwrap();
         let all = member.resident_bytes as f64 / 1e6;
         eprintln!("{when}: member {index} has {all:.1} MB resident");
         most = most.max(all);

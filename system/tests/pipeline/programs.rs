@@ -88,7 +88,7 @@ impl Running {
     }
 
     pub(crate) fn resident_bytes(&self) -> u64 {
-        queuebench_os::process::of(self.child.0.id().cast_signed()).unwrap().resident_bytes
+        queuebench_os::process::by_pid(self.child.0.id().cast_signed()).unwrap().resident_bytes
     }
 
     pub(crate) fn url(&self) -> String {

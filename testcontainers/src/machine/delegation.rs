@@ -66,7 +66,7 @@ fn leaf(group: &Cgroup) -> Cgroup {
 fn vacate(group: &Cgroup) -> io::Result<()> {
     // Our ancestors in the group started the run, as `cargo test` does.
     let own = process::own_pid();
-    let parent_of = |pid: &i32| Some(process::of(*pid)?.parent);
+    let parent_of = |pid: &i32| Some(process::by_pid(*pid)?.parent);
     let members = group.pids();
     let ours: Vec<_> = std::iter::successors(Some(own), parent_of).chain(descendants(own)).collect();
     if members.iter().any(|pid| !ours.contains(pid) && parent_of(pid).is_some()) {

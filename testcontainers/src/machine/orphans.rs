@@ -23,7 +23,7 @@ pub(crate) struct ProcessId {
 impl ProcessId {
     /// The living process of this pid.
     pub(crate) fn living(pid: i32) -> Option<Self> {
-        let found = process::of(pid)?;
+        let found = process::by_pid(pid)?;
         (!found.has_ended).then_some(Self { pid, start_ticks: found.start })
     }
 

@@ -113,7 +113,7 @@ impl Process {
         let family = if is_for_all { descendants(self.pid()) } else { Vec::new() };
         match kill_process_group(self.pid, signal) {
             // The child has just exited. macOS refuses a signal to a group that has only such processes.
-            Err(Errno::PERM | Errno::SRCH) if process::of(self.pid()).is_none_or(|it| it.has_ended) => {}
+            Err(Errno::PERM | Errno::SRCH) if process::by_pid(self.pid()).is_none_or(|it| it.has_ended) => {}
             result => result?,
         }
         for child in family.into_iter().skip(1).filter_map(Pid::from_raw) {

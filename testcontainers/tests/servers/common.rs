@@ -123,7 +123,7 @@ pub(crate) fn is_listening(address: &str) -> bool {
 
 /// Whether this process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
-    process::of(pid).is_some_and(|it| !it.has_ended)
+    process::by_pid(pid).is_some_and(|it| !it.has_ended)
 }
 
 /// Fails if one of the server's processes listens on another of this machine's addresses than loopback.

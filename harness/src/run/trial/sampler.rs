@@ -141,7 +141,7 @@ impl Sampler {
     /// Notes the CPU time of the harness's processes, and whether one has run out of files.
     fn sample_harness(&mut self) {
         for (pid, cpu_s) in &mut self.harness_cpu_s {
-            let Some(found) = process::of(*pid) else { continue };
+            let Some(found) = process::by_pid(*pid) else { continue };
             *cpu_s = Some(found.cpu.as_secs_f64());
             if let Some(limit) = getrlimit(Resource::Nofile).current
                 && let Some(open) = process::open_files(&[*pid])

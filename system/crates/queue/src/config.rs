@@ -121,7 +121,7 @@ macro_rules! configurations {
 with_clients!(configurations);
 
 fn keys_of<C: Client>() -> Vec<&'static str> {
-    crate::fields::of::<C::Config>().unwrap_or_default().to_vec()
+    crate::fields::names::<C::Config>().unwrap_or_default().to_vec()
 }
 
 struct Name;

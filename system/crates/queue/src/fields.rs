@@ -4,7 +4,7 @@ use serde::de::value::Error;
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
 
 /// The keys that `T` reads, with their aliases; `None` unless it is a plain struct.
-pub fn of<'de, T: Deserialize<'de>>() -> Option<&'static [&'static str]> {
+pub fn names<'de, T: Deserialize<'de>>() -> Option<&'static [&'static str]> {
     let mut fields = None;
     // No value follows, so this always fails.
     let _: Result<T, Error> = T::deserialize(Listener(&mut fields));

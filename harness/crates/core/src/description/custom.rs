@@ -39,7 +39,7 @@ impl Custom {
                 let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
                 C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
             },
-            keys: fields::of::<C::Config>,
+            keys: fields::names::<C::Config>,
             abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?)),
         }
     }

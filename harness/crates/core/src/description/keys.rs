@@ -44,11 +44,11 @@ impl SubjectRequest {
         let backend = self.backend;
         let keys = match backend.family() {
             Family::Custom => (backend.custom()?.keys)(),
-            Family::Program => fields::of::<ProgramConfig>(),
-            Family::Composite => fields::of::<CompositeConfig<QueueConfig>>(),
-            Family::Store => fields::of::<StoreConfig>(),
-            Family::Cluster => fields::of::<ClusterConfig>(),
-            Family::Pipeline(_) => fields::of::<PipelineConfig>(),
+            Family::Program => fields::names::<ProgramConfig>(),
+            Family::Composite => fields::names::<CompositeConfig<QueueConfig>>(),
+            Family::Store => fields::names::<StoreConfig>(),
+            Family::Cluster => fields::names::<ClusterConfig>(),
+            Family::Pipeline(_) => fields::names::<PipelineConfig>(),
             Family::Queue | Family::InProcessQueue => return Some(QueueConfig::keys(backend.name())),
             // A service's client is that of its broker.
             Family::Service | Family::Function | Family::TestStore => return Some(Vec::new()),

@@ -119,7 +119,7 @@ pub(super) fn on_server(settings: &toml::Table) -> Option<Backend> {
 }
 
 pub(super) fn keys() -> &'static [&'static str] {
-    fields::of::<ServiceConfig>().unwrap_or_default()
+    fields::names::<ServiceConfig>().unwrap_or_default()
 }
 
 impl ServiceConfig {

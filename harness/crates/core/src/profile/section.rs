@@ -17,10 +17,10 @@ impl ProfileSection {
     /// Whether its parser takes this key.
     pub fn has_key(self, key: &str) -> bool {
         let keys = match self {
-            Self::Top => fields::of::<Profile>(),
-            Self::Workload => fields::of::<Workload>(),
-            Self::Consumer => fields::of::<Consumer>(),
-            Self::Phase => fields::of::<Phase>(),
+            Self::Top => fields::names::<Profile>(),
+            Self::Workload => fields::names::<Workload>(),
+            Self::Consumer => fields::names::<Consumer>(),
+            Self::Phase => fields::names::<Phase>(),
         };
         keys.is_some_and(|keys| keys.contains(&key))
     }

@@ -58,7 +58,7 @@ impl Reading {
             cancelled: writes.cancelled,
             passed: writes.passed,
         });
-        if counters.is_none() && process::of(found.pid).is_none_or(|now| now.resident_bytes == 0) {
+        if counters.is_none() && process::by_pid(found.pid).is_none_or(|now| now.resident_bytes == 0) {
             return None;
         }
         Some(Self { pid: found.pid, parent: found.parent, counters })

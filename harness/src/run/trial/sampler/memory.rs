@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_copy_of_this_program_is_recognised() {
-        let reading = |pid| Reading::of_process(&process::of(pid).unwrap(), &[]);
+        let reading = |pid| Reading::of_process(&process::by_pid(pid).unwrap(), &[]);
         let own = reading(process::own_pid());
         assert!(own.family == Some(Family::ThisProgram) && own.shared_bytes != Some(0), "{own:?}");
         assert_eq!(reading(std::os::unix::process::parent_id().cast_signed()).family, None);

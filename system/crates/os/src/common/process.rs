@@ -51,7 +51,7 @@ pub fn own_pid() -> i32 {
 }
 
 /// `None` if it is gone, or we may not read it.
-pub fn of(pid: i32) -> Option<Process> {
+pub fn by_pid(pid: i32) -> Option<Process> {
     crate::process::of_each(&[pid]).pop()
 }
 

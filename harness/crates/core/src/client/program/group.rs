@@ -84,7 +84,7 @@ impl Identity {
     }
 
     fn is_current(self) -> bool {
-        process::of(self.0).is_some_and(|now| now.start == self.1)
+        process::by_pid(self.0).is_some_and(|now| now.start == self.1)
     }
 
     fn signal(self, signal: Signal) {
@@ -102,8 +102,11 @@ impl Group {
         command.process_group(guard.0.id().cast_signed());
         let mark = Mark::put_on(&mut command, rand::random());
         let child = tokio::process::Command::from(command).spawn()?;
-        let root =
-            child.id().and_then(|pid| process::of(pid.cast_signed())).as_ref().map(Identity::from_process);
+        let root = child
+            .id()
+            .and_then(|pid| process::by_pid(pid.cast_signed()))
+            .as_ref()
+            .map(Identity::from_process);
         Ok((Self { guard, root, detached: Vec::new(), mark: Some(mark) }, child))
     }
 
