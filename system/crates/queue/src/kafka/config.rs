@@ -70,7 +70,7 @@ pub struct KafkaConfig {
     pub batch_bytes: usize,
     /// The maximum number of messages in a batch. Default 100,000, so that `batch_bytes` decides.
     pub batch_messages: u32,
-    /// Compression of batches. Default none.
+    /// The compression of batches.
     pub compression: Compression,
     /// After this long without a response, a message's outcome is unknown. Default 30,000.
     pub delivery_timeout_ms: u32,
@@ -164,7 +164,7 @@ impl std::fmt::Debug for KafkaConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Compression {
-    /// None.
+    /// No compression.
     #[default]
     None,
     /// Gzip: small and slow.
