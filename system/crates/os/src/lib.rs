@@ -7,7 +7,7 @@
 //!
 //! A figure that the operating system does not show is `None`, and never 0. That happens on Linux too, if a sandbox hides
 //! `/proc`.
-#![doc(hidden)]
+#![allow(missing_docs, reason = "internal")]
 
 mod common;
 // The tests of this crate have both sides, and compare them.
