@@ -59,7 +59,7 @@ impl Subject {
     async fn start(backend: &str) -> Result<Self> {
         let kind: Backend = backend.parse()?;
         let mut servers = Vec::new();
-        for &server in kind.servers() {
+        for &server in kind.server_kinds() {
             servers.push(
                 start(server, StartOptions { external: None, ..StartOptions::from_env(server) }).await?,
             );

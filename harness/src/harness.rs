@@ -35,7 +35,7 @@ impl Harness {
     /// Adds a backend under the name [`Client::NAME`].
     pub fn with<C: Client>(mut self) -> Self {
         crate::victim::add_client::<C>();
-        self.backends.push(CustomBackend::of::<C>());
+        self.backends.push(CustomBackend::for_client::<C>());
         self
     }
 

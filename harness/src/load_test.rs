@@ -401,7 +401,7 @@ impl LoadTest {
 
     /// Lets [`backends`](Self::backends) name a client of your own. See [`Driver`](crate::queue::driver::Driver).
     pub fn with<C: Client>(mut self) -> Self {
-        self.clients.push(CustomBackend::of::<C>());
+        self.clients.push(CustomBackend::for_client::<C>());
         self
     }
 

@@ -45,7 +45,7 @@ pub(crate) fn add_client<C: Client>() {
 /// What a victim's process reads from standard input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Victim {
-    /// The subject's settings, as [`SubjectConfig`] reads them.
+    /// The subject's settings, as `ClientSettings::from_json` reads them.
     config: Value,
     trial_id: u64,
     /// That of `[consumer]`, so that the victim holds no more than the others.
@@ -59,7 +59,7 @@ impl Victim {
     }
 
     pub(crate) fn new(config: Value, trial_id: u64, profile: &Profile) -> Self {
-        Self { config, trial_id, prefetch: profile.consumer().map(Consumer::prefetch) }
+        Self { config, trial_id, prefetch: profile.consumer.as_ref().map(Consumer::prefetch) }
     }
 
     /// Starts the victim's process and waits until it holds messages. Dropping the child kills it.

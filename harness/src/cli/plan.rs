@@ -16,7 +16,7 @@ use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::ServerOptions;
 use crate::run::experiment::{Remarks, Usage};
 use crate::shard::ShardSpec;
-use crate::subject::{Addresses, Part, SubjectRequest, configure};
+use crate::subject::{Endpoints, Part, SubjectRequest, configure_at};
 use crate::ui::{say, warn};
 
 /// How long an external server may take to respond.
@@ -100,8 +100,8 @@ impl Plan {
                 }
             }
         }
-        let addresses = Addresses { members: &servers, ..Addresses::default() };
-        let probe = configure(&request, &profile, addresses, admission::PROBE)?;
+        let endpoints = Endpoints { running: servers.iter().collect(), external: Vec::new() };
+        let probe = configure_at(&request, &profile, &endpoints, admission::PROBE)?.json;
         let admission = runtime()?.block_on(admission::admit(&probe, &request, &profile, true));
         for warning in &admission.warnings {
             warn(&warning.text);
@@ -111,7 +111,7 @@ impl Plan {
         }
         let trial_id = uuid_seed();
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
-        let config = configure(&request, &profile, addresses, &name)?;
+        let config = configure_at(&request, &profile, &endpoints, &name)?.json;
         let spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
         // The specification may hold a password, and the shell creates a redirect's file world-readable.
         let out = std::io::stdout();

@@ -201,7 +201,7 @@ impl Testbed {
         let durability = if request.backend.is_embedded() {
             Durability::Volatile
         } else {
-            crate::shard::recorded_durability(Deployment::of(request).durability)
+            crate::shard::recorded_durability(Deployment::from_request(request).durability)
         };
         let provisioner = self.servers.provisioner(request);
         let mut subject = Subject::new(&request.name, request.backend.name(), provisioner, durability);
@@ -292,7 +292,7 @@ impl Testbed {
     /// Whether the next trial may use the servers that this one has used.
     fn left_servers_sound(&self, request: &SubjectRequest, profile: &Profile, finished: &Finished) -> bool {
         // Damage to files can stay hidden until a later trial.
-        let damages_files = profile.timeline().into_iter().any(|fault| {
+        let damages_files = profile.faults.iter().any(|fault| {
             fault.cuts_power() || fault.is(FaultKind::FullDisk) || fault.is(FaultKind::FailingDisk)
         });
         let trial = finished.trial();

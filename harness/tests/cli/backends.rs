@@ -35,7 +35,7 @@ fn row(name: &str, setting: &str) -> String {
     let with = |asked: &str| subject(name, &format!("{asked}\n[subjects.{name}]\n{setting}"));
     let cells = ASKED.map(|(_, asked)| {
         let (subject, profile) = with(asked);
-        subject.cannot_run(&profile).map_or("yes", |_| "–")
+        subject.obstacle(&profile).map_or("yes", |_| "–")
     });
     let (subject, profile) = with("");
     let can = subject.abilities(&profile);
@@ -65,7 +65,7 @@ fn the_manual_has_the_table_of_what_each_backend_can_do() {
 #[test]
 fn a_delivery_limit_below_the_attempts_is_named() {
     let (nats, profile) = subject("nats", "consumer.fail = '1%'\nsubjects.nats.max_deliver = 9");
-    assert!(nats.cannot_run(&profile).unwrap().ends_with("max_deliver = 9"));
+    assert!(nats.obstacle(&profile).unwrap().ends_with("max_deliver = 9"));
 }
 
 #[test]

@@ -32,6 +32,11 @@ struct Entry {
 }
 
 impl Entry {
+    fn clashes_with(&self, other: &Self) -> bool {
+        self.name == other.name && self.client != other.client
+    }
+
+    /// Whether the current thread sees it.
     fn is_visible(&self) -> bool {
         match SCOPE.get() {
             Some(own) => self.scope.is_none_or(|scope| scope == own),
@@ -60,11 +65,10 @@ impl Scope {
         let mut entries = ENTRIES.lock();
         let (own, others): (Vec<_>, Vec<_>) =
             entries.iter_mut().partition(|entry| entry.scope == SCOPE.get());
-        let is_taken = |own: &Entry| {
-            others.iter().any(|other| other.is_shared && other.name == own.name && other.client != own.client)
-        };
-        if own.iter().any(|entry| is_taken(entry)) {
-            return false;
+        for entry in &own {
+            if others.iter().any(|other| other.is_shared && other.clashes_with(entry)) {
+                return false;
+            }
         }
         for entry in own {
             entry.is_shared = true;
@@ -81,11 +85,13 @@ impl Drop for Scope {
     }
 }
 
+/// Adds an entry for the backend `name`, to this thread's scope if it has one.
 pub(crate) fn add<T: Any + Send>(name: &'static str, client: TypeId, value: T) {
     let scope = SCOPE.get();
     ENTRIES.lock().push(Entry { name, client, value: Box::new(value), scope, is_shared: scope.is_none() });
 }
 
+/// Whether this thread sees a backend of this name.
 pub(crate) fn has(name: &str) -> bool {
     ENTRIES.lock().iter().any(|entry| entry.is_visible() && entry.name == name)
 }

@@ -8,15 +8,15 @@ use queuebench_testcontainers::Server;
 use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::profile::Profile;
+
 mod abilities;
 mod client_settings;
-mod compat;
 mod composite;
-mod config;
 pub(crate) mod custom;
 mod deployment;
 mod family;
-#[doc(hidden)]
+mod format;
 pub mod function;
 mod ids;
 mod keys;
@@ -31,19 +31,12 @@ mod release;
 pub(crate) mod service;
 mod settings;
 
-#[doc(hidden)]
 pub use client_settings::{ClientSettings, Configured};
 use composite::ChildServers;
-pub use config::SubjectConfig;
-#[doc(hidden)]
 pub use deployment::{Deployment, Part};
-#[doc(hidden)]
 pub use family::{Family, Replicas, Traits};
 pub use limits::longest_message;
-#[doc(hidden)]
 pub use name::BackendName;
-pub use settings::{Addresses, configure};
-#[doc(hidden)]
 pub use settings::{Endpoints, configure_at};
 
 /// How many single-backend queues come first in every list. They and their composite are compared by default.
@@ -91,7 +84,7 @@ enum Kind {
     OwnStore,
 }
 
-#[expect(non_upper_case_globals, reason = "these were the variants of an enum")]
+#[expect(non_upper_case_globals, reason = "they are used like the variants of an enum")]
 impl Backend {
     /// The in-process queue.
     pub const Memory: Self = Self::named("memory");
@@ -123,15 +116,17 @@ impl Backend {
     /// Every kind, in the order in which they are listed.
     pub const ALL: [Self; QueueConfig::SINGLE.len() + OTHERS.len()] = {
         let mut all = [Self::named(""); QueueConfig::SINGLE.len() + OTHERS.len()];
+        // A constant cannot use iterators.
         let mut index = 0;
         while index < all.len() {
-            all[index] = Self::named(if index < LEADING_QUEUES {
+            let name = if index < LEADING_QUEUES {
                 QueueConfig::SINGLE[index]
             } else if index < LEADING_QUEUES + OTHERS.len() {
                 OTHERS[index - LEADING_QUEUES]
             } else {
                 QueueConfig::SINGLE[index - OTHERS.len()]
-            });
+            };
+            all[index] = Self::named(name);
             index += 1;
         }
         all
@@ -178,7 +173,6 @@ impl Backend {
     }
 
     /// Whether a user's program added it.
-    #[doc(hidden)]
     pub fn is_custom(self) -> bool {
         self.family() == Family::Custom
     }
@@ -204,7 +198,6 @@ impl Backend {
     }
 
     /// The servers that it needs. Empty for a cluster, which starts its own nodes.
-    #[doc(hidden)]
     pub fn server_kinds(&self) -> &[Server] {
         match &self.0 {
             Kind::Composite(children) => children.as_slice(),
@@ -214,16 +207,29 @@ impl Backend {
 
     /// The same for any backend but a composite whose children were named.
     fn fixed_servers(self) -> &'static [Server] {
-        static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
         let queue = self.of_pipeline().unwrap_or(self);
-        let name = match queue.0 {
-            _ if queue == Self::Composite => return &Server::QUEUES,
-            _ if queue == Self::Cluster => None,
-            Kind::Named(name) => Some(queue.custom().and_then(|custom| custom.server).unwrap_or(name)),
+        if queue == Self::Composite {
+            return &Server::QUEUES;
+        }
+        // The result borrows from this list, so that a `Backend` need not own a list.
+        static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
+        let name = queue.single_server_name();
+        match SERVERS.iter().find(|server| Some(server.name()) == name) {
+            Some(server) => std::slice::from_ref(server),
+            None => &[],
+        }
+    }
+
+    /// The name that its one server has, if it has one. A built-in backend is called like its server.
+    fn single_server_name(self) -> Option<&'static str> {
+        if self == Self::Cluster {
+            return None;
+        }
+        match self.0 {
+            Kind::Named(name) => Some(self.custom().and_then(|custom| custom.server).unwrap_or(name)),
             Kind::Program(server) | Kind::Service(server) => server.map(Server::name),
             Kind::Composite(_) | Kind::Function | Kind::OwnStore => None,
-        };
-        SERVERS.iter().find(|server| Some(server.name()) == name).map_or(&[], std::slice::from_ref)
+        }
     }
 
     /// The pipeline over this queue, or `None` if the pipeline does not support it.
@@ -235,17 +241,19 @@ impl Backend {
     pub fn of_pipeline(self) -> Option<Self> {
         UNDER_PIPELINE.iter().find(|(_, pipeline)| *pipeline == self).map(|(queue, _)| *queue)
     }
+
+    /// Its place in [`Self::ALL`], and then what tells apart the backends that are not listed there.
+    fn sort_key(self) -> impl Ord {
+        let place = Self::ALL.iter().position(|listed| *listed == self).unwrap_or(Self::ALL.len());
+        let servers: Vec<_> = self.server_kinds().iter().map(|server| server.name()).collect();
+        (place, self.name(), self.is_custom(), servers)
+    }
 }
 
 /// The order of [`Backend::ALL`], then a user's own backends by name.
 impl Ord for Backend {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let key = |backend: &Self| {
-            let place = Self::ALL.iter().take_while(|listed| *listed != backend).count();
-            let servers: Vec<_> = backend.server_kinds().iter().map(|server| server.name()).collect();
-            (place, backend.name(), backend.is_custom(), servers)
-        };
-        key(self).cmp(&key(other))
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
@@ -297,34 +305,17 @@ impl SubjectRequest {
     ///
     /// # Errors
     /// When the backend does not exist. The error names the profile's line, if there is one.
-    pub fn new(
-        name: &str,
-        profile: &crate::profile::Profile,
-        durability: Option<Durability>,
-    ) -> Result<Self, String> {
-        let table = name::table_of(name, profile).cloned();
-        let mut overrides = table.or_else(|| release::inherited_table(name, profile)).unwrap_or_default();
-        let named = profile.place_of(name, &["backend"]);
-        let chosen: BackendName = match overrides.remove("backend") {
-            Some(toml::Value::String(word)) => word.parse().map_err(|e| format!("{named}: {e}"))?,
-            Some(other) => return Err(format!("{named}: must be a word, not {other}")),
-            None => name.parse().map_err(|e| match profile.subjects.contains_key(name) {
-                true => format!("{}: {e}; or give it a `backend`", profile.place_of(name, &[])),
-                false => format!("{e}, or a name under [subjects] of the profile"),
-            })?,
+    pub fn new(name: &str, profile: &Profile, durability: Option<Durability>) -> Result<Self, String> {
+        let mut overrides = match name::table_of(name, profile) {
+            Some(own) => own.clone(),
+            None => release::inherited_table(name, profile).unwrap_or_default(),
         };
-        chosen
-            .add_settings(&mut overrides)
-            .map_err(|reason| format!("{}: {reason}", profile.place_of(name, &[release::VERSION])))?;
-        let backend = match chosen.backend {
-            program::WITHOUT_SERVER => program::on_server(&overrides)
-                .map_err(|e| format!("{}: {e}", profile.place_of(name, &["server"])))?,
-            service::WITHOUT_SERVER => service::on_server(&overrides).ok_or_else(|| {
-                let brokers = Backend::brokers_of_services();
-                format!("{}: a service needs one of {brokers}", profile.place_of(name, &["server"]))
-            })?,
-            other => other,
-        };
+        let chosen = chosen_backend(name, overrides.remove("backend"), profile)?;
+        if let Err(reason) = chosen.add_settings(&mut overrides) {
+            return Err(format!("{}: {reason}", profile.place_of(name, &[release::VERSION])));
+        }
+        let backend = with_server(chosen.backend, &overrides)
+            .map_err(|reason| format!("{}: {reason}", profile.place_of(name, &["server"])))?;
         let mut request = Self { name: name.to_owned(), backend, durability, overrides };
         if backend.is_composite() {
             request
@@ -334,10 +325,51 @@ impl SubjectRequest {
         Ok(request)
     }
 
+    /// The value of a key of its table, if that is a string.
+    fn text_setting(&self, key: &str) -> Option<&str> {
+        self.overrides.get(key)?.as_str()
+    }
+
+    /// The key `durability` of its table, if that names a class.
+    fn stated_durability(&self) -> Option<Durability> {
+        self.overrides.get("durability")?.clone().try_into().ok()
+    }
+
     /// Its name reduced to letters, digits and dashes, safe in file, stream and topic names.
-    #[doc(hidden)]
     pub fn plain_name(&self) -> String {
         self.name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()
+    }
+}
+
+/// The backend of the subject `name`: the value of its key `backend`, or else its name.
+fn chosen_backend(
+    name: &str,
+    backend_key: Option<toml::Value>,
+    profile: &Profile,
+) -> Result<BackendName, String> {
+    if let Some(value) = backend_key {
+        let chosen = match value {
+            toml::Value::String(word) => word.parse(),
+            other => Err(format!("must be a word, not {other}")),
+        };
+        return chosen.map_err(|reason| format!("{}: {reason}", profile.place_of(name, &["backend"])));
+    }
+    name.parse().map_err(|unknown| {
+        if profile.subjects.contains_key(name) {
+            format!("{}: {unknown}; or give it a `backend`", profile.place_of(name, &[]))
+        } else {
+            format!("{unknown}, or a name under [subjects] of the profile")
+        }
+    })
+}
+
+/// Completes the backend of a program or a service with the `server` of its settings. Any other stays as it is.
+fn with_server(backend: Backend, settings: &toml::Table) -> Result<Backend, String> {
+    match backend {
+        program::WITHOUT_SERVER => program::on_server(settings),
+        service::WITHOUT_SERVER => service::on_server(settings)
+            .ok_or_else(|| format!("a service needs one of {}", Backend::brokers_of_services())),
+        other => Ok(other),
     }
 }
 

@@ -13,7 +13,6 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Pacing};
-use crate::envelope::Stamp;
 use crate::units::{Rate, Span};
 
 mod any_case;
@@ -204,7 +203,7 @@ impl Profile {
     /// The first syntax error, or the first broken rule, with its line.
     pub fn parse(text: &str, origin: &str) -> Result<Self, ProfileError> {
         let mut profile: Self =
-            toml::from_str(text).map_err(|error| ProfileError::of_toml(origin, text, &error))?;
+            toml::from_str(text).map_err(|error| ProfileError::from_toml(origin, text, &error))?;
         profile.source = error::Source::new(origin, text);
         let sets_keys = profile.source.has("workload", "keys");
         profile.workload.adopt_trace(sets_keys);
@@ -212,7 +211,7 @@ impl Profile {
             profile.take_defaults_of_services();
         }
         match validate::first_problem(&profile) {
-            Some(problem) => Err(ProfileError::of_problem(origin, text, &problem)),
+            Some(problem) => Err(ProfileError::from_problem(origin, text, &problem)),
             None => Ok(profile),
         }
     }
@@ -223,7 +222,7 @@ impl Profile {
     /// The first broken rule.
     pub fn check(&self) -> Result<(), ProfileError> {
         match validate::first_problem(self) {
-            Some(problem) => Err(ProfileError::of_problem(&format!("profile {}", self.name), "", &problem)),
+            Some(problem) => Err(ProfileError::from_problem(&format!("profile {}", self.name), "", &problem)),
             None => Ok(()),
         }
     }
@@ -281,21 +280,6 @@ impl Profile {
         self.workload.message.is_some()
     }
 
-    /// The key `workload.stamp`: where a message carries what identifies it.
-    pub fn stamp(&self) -> Stamp {
-        self.workload.stamp
-    }
-
-    /// Sets the key `workload.stamp`.
-    pub fn set_stamp(&mut self, stamp: Stamp) {
-        self.workload.stamp = stamp;
-    }
-
-    /// The key `hold_highest_rate`: the run searches for the highest rate that each subject keeps up with, and holds it for so long.
-    pub fn hold_highest_rate(&self) -> Option<Span> {
-        self.hold_highest_rate
-    }
-
     /// The largest in-flight bound of any phase.
     pub fn max_in_flight(&self) -> u32 {
         self.phases.iter().map(Phase::in_flight).max().unwrap_or(1)
@@ -310,16 +294,6 @@ impl Profile {
         } else {
             format!("`{}`", path.join("."))
         }
-    }
-
-    /// A copy of [`faults`](Self::faults).
-    pub fn timeline(&self) -> Vec<ScheduledFault> {
-        self.faults.clone()
-    }
-
-    /// Replaces [`faults`](Self::faults).
-    pub fn set_timeline(&mut self, faults: Vec<ScheduledFault>) {
-        self.faults = faults;
     }
 
     /// Whether it has a `[[fault]]`.

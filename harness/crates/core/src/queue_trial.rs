@@ -3,12 +3,13 @@
 //! The entry points are not generic, so the loops of every built-in backend are compiled with this crate's optimisation
 //! and not with the caller's.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_queue::{self as queue, Queue, QueueConfig};
+use queuebench_queue::{self as queue, QueueConfig, QueueError};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
@@ -16,12 +17,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::program::{Failure, Program};
 use crate::client::service::Service;
+use crate::description::pipeline::PipelineConfig;
 use crate::description::program::ProgramConfig;
 use crate::description::service::ServiceConfig;
-use crate::description::{ClientSettings, SettingsError, SubjectConfig};
+use crate::description::{ClientSettings, SettingsError};
 use crate::event::{Event, Order, Step};
 use crate::plan::Plan;
-use crate::profile::Consumers;
+use crate::profile::{Consumers, ScheduledFault};
+use crate::runtime::block_on;
 use crate::trial::{self, Measurement, Topic, TrialConfig, TrialError, witness};
 
 mod custom;
@@ -29,8 +32,7 @@ mod open;
 mod own_code;
 
 pub use custom::CustomBackend;
-use open::Opening;
-pub use open::{Task, with_queues};
+use open::{Opening, Topics};
 
 /// How long reading the settings, closing and removing may take each.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -39,11 +41,11 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 const WARNINGS_MAX: usize = 4;
 
 /// A trial over whichever queue is opened for it.
-#[doc(hidden)]
 pub struct QueueTrial<'a> {
     pub plan: Arc<Plan>,
     /// Runs the connections that belong to the queue rather than to a producer or consumer.
     pub runtime: &'a Runtime,
+    /// What the coordinator of several shards tells this one.
     pub orders: Option<mpsc::Receiver<Order>>,
     /// Present if the shards are on several machines.
     pub clocks: Option<Arc<trial::ShardClocks>>,
@@ -58,50 +60,10 @@ impl std::fmt::Debug for QueueTrial<'_> {
     }
 }
 
-type Settings = std::collections::BTreeMap<String, String>;
+type ServerSettings = BTreeMap<String, String>;
 
 /// The outcome, what the queue promised, and the settings quoted from its server.
-type PassResult = Result<(Measurement, queue::Promise, Settings), TrialError>;
-
-impl Task for QueueTrial<'_> {
-    type Output = PassResult;
-
-    fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
-        self.over(&trial::erase(&topics))
-    }
-
-    fn run_with<Q: Queue>(self, topics: Vec<Arc<Q>>, abilities: queue::Abilities) -> Self::Output {
-        self.over(&trial::erase_with(&topics, abilities))
-    }
-
-    fn watch_opening(&self, topics: usize) -> Box<dyn FnMut() -> Result<(), queue::QueueError> + '_> {
-        let mut preparation = trial::Preparation::new(Step::Opening, topics);
-        Box::new(move || {
-            preparation.advance(&mut |event| (self.emit)(&event));
-            // With few topics, a trial that is stopped at once still has its record.
-            if topics > trial::TOPICS_AT_ONCE && self.stop.is_cancelled() {
-                Err(trial::interrupted())
-            } else {
-                Ok(())
-            }
-        })
-    }
-}
-
-/// A task that only hands over the opened queues.
-struct Erase;
-
-impl Task for Erase {
-    type Output = Vec<Arc<dyn Topic>>;
-
-    fn run<Q: Queue>(self, topics: Vec<Arc<Q>>) -> Self::Output {
-        trial::erase(&topics)
-    }
-
-    fn run_with<Q: Queue>(self, topics: Vec<Arc<Q>>, abilities: queue::Abilities) -> Self::Output {
-        trial::erase_with(&topics, abilities)
-    }
-}
+type PassResult = Result<(Measurement, queue::Promise, ServerSettings), TrialError>;
 
 impl QueueTrial<'_> {
     /// Starts a runtime for the field `runtime`.
@@ -109,77 +71,108 @@ impl QueueTrial<'_> {
         Builder::new_multi_thread().worker_threads(1).thread_name("queue").enable_all().build()
     }
 
-    /// Opens the subject's queues and runs the trial.
+    /// Opens the subject's queues and runs the trial. The outer error says that they could not be opened, or that a
+    /// user's program or service failed. The inner one is the trial's own.
     pub fn over_client(self, client: ClientSettings) -> anyhow::Result<PassResult> {
-        match client {
-            ClientSettings::Null => Ok(self.over_built_in(&SubjectConfig::Null)?),
-            ClientSettings::Queue(queue) => Ok(self.over_built_in(&queue.into())?),
-            ClientSettings::Pipeline { config, witnesses, .. } => {
-                Ok(self.over_pipeline(&SubjectConfig::Pipeline(config), witnesses)?)
-            }
-            ClientSettings::Custom(custom, settings) => self.over_custom(custom.name, &settings),
-            ClientSettings::Program(program) => self.over_program(&program),
-            ClientSettings::Service { config, queue } => self.over_service(&config, &queue),
+        let topics = match client {
+            ClientSettings::Null => self.open_null()?,
+            ClientSettings::Queue(queue) => self.open_queue(queue)?,
+            ClientSettings::Pipeline { config, witnesses, .. } => self.open_pipeline(&config, &witnesses)?,
+            ClientSettings::Custom(custom, settings) => self.open_custom(custom.name, &settings)?,
+            ClientSettings::Program(program) => return self.over_program(&program),
+            ClientSettings::Service { config, queue } => return self.over_service(&config, &queue),
             ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
                 anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
             }
+        };
+        Ok(self.run(&topics))
+    }
+
+    /// The null subject stores nothing, so it has no witness.
+    fn open_null(&self) -> Result<Topics, SettingsError> {
+        self.reported_opening(self.loaded_topics()).open_null().map_err(|error| self.opening_error(error))
+    }
+
+    /// Opens the queues of a built-in backend.
+    fn open_queue(&self, mut queue: QueueConfig) -> Result<Topics, SettingsError> {
+        let shard = self.spec.shard.index;
+        if shard > 0 {
+            queue.distinguish(&format!("shard-{shard}"));
         }
+        self.reported_opening(self.topics_with_witness())
+            .open_queue(&queue)
+            .map_err(|error| self.opening_error(error))
     }
 
-    /// Opens the queues of a built-in backend and runs the trial.
-    fn over_built_in(self, config: &SubjectConfig) -> Result<PassResult, SettingsError> {
-        let has_witness = self.needs_witness() && config.queue().is_some();
-        let of_shard = config.queue().filter(|_| self.spec.shard.index > 0).map(|mut queue| {
-            queue.distinguish(&format!("shard-{}", self.spec.shard.index));
-            SubjectConfig::from(queue)
-        });
-        let config = of_shard.as_ref().unwrap_or(config);
-        with_queues(&self.spec.subject.clone(), config, self.topics(has_witness), self.runtime, self)
-    }
-
-    /// Opens a pipeline, and the `witnesses` on its brokers if a fault can wipe those. Then runs the trial.
-    fn over_pipeline(
-        self,
-        config: &SubjectConfig,
-        witnesses: Vec<QueueConfig>,
-    ) -> Result<PassResult, SettingsError> {
-        let subject = &self.spec.subject;
-        let mut topics = with_queues(subject, config, self.topics(false), self.runtime, Erase)?;
-        // The processors also read while the profile's consumers are absent.
-        if self.can_have_witness() && self.spec.profile.timeline().into_iter().any(|fault| fault.can_wipe()) {
+    /// Opens a pipeline, and the `witnesses` on its brokers if a fault can wipe those.
+    fn open_pipeline(
+        &self,
+        config: &PipelineConfig,
+        witnesses: &[QueueConfig],
+    ) -> Result<Topics, SettingsError> {
+        let opening = Opening::new(self.loaded_topics(), self.runtime);
+        let mut topics = opening.open_pipeline(config).map_err(|error| self.opening_error(error))?;
+        // The processors also read while the profile's consumers are absent, so any such fault needs a witness.
+        let can_be_wiped = self.spec.profile.faults.iter().any(ScheduledFault::can_wipe);
+        if self.can_have_witness() && can_be_wiped {
             for queue in witnesses {
-                topics.extend(with_queues(subject, &queue.into(), 0..1, self.runtime, Erase)?);
+                topics.extend(self.open_separate_witness(queue)?);
             }
         }
-        Ok(self.over(&topics))
+        Ok(topics)
     }
 
-    /// Opens the queues of a user's backend and runs the trial.
-    fn over_custom(self, name: &str, settings: &Value) -> anyhow::Result<PassResult> {
+    /// Opens the queues of a user's backend.
+    fn open_custom(&self, name: &str, settings: &Value) -> anyhow::Result<Topics> {
         let custom = CustomBackend::find(name).with_context(|| format!("the backend `{name}` is gone"))?;
-        (custom.run)(
-            settings,
-            Opening { topics: self.topics(self.needs_witness()), runtime: self.runtime, task: self },
-        )
+        (custom.open)(settings, self.reported_opening(self.topics_with_witness()))
+    }
+
+    /// Opens one queue with a client of ours, as the witness of a subject that has another client.
+    fn open_separate_witness(&self, queue: &QueueConfig) -> Result<Topics, SettingsError> {
+        Opening::new(0..1, self.runtime).open_queue(queue).map_err(|error| self.opening_error(error))
+    }
+
+    /// An opening that reports its progress, and that ends early if the trial is stopped.
+    fn reported_opening(&self, topics: Range<u16>) -> Opening<'_> {
+        let count = topics.len();
+        let mut preparation = trial::Preparation::new(Step::Opening, count);
+        Opening::new(topics, self.runtime).after_each(move || {
+            preparation.advance(&mut |event| (self.emit)(&event));
+            // With few topics, a trial that is stopped at once still has its record.
+            if count > trial::TOPICS_AT_ONCE && self.stop.is_cancelled() {
+                return Err(trial::interrupted());
+            }
+            Ok(())
+        })
+    }
+
+    fn opening_error(&self, source: QueueError) -> SettingsError {
+        SettingsError::Queue { subject: self.spec.subject.clone(), source }
     }
 
     /// Starts a user's program and runs the trial.
     fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
         let failure = Failure::new(self.stop);
-        // Only a power cut depends on how the program stores its jobs. Otherwise its workers need not see the witness's.
-        let has_own_witness = self.needs_witness() && witness::meets_power_cut(&self.spec.profile);
-        let witness_load = has_own_witness.then(|| witness::profile(&self.spec.profile, 1));
+        // Only a power cut depends on how the program stores its jobs, so only then does the program itself fill the
+        // witness. Otherwise a client of ours does, and the program's workers need not see those messages.
+        let program_fills_witness = self.needs_witness() && witness::meets_power_cut(&self.spec.profile);
+        let witness_load =
+            if program_fills_witness { Some(witness::profile(&self.spec.profile, 1)) } else { None };
+
         let opening = Program::open_all(config, &self.spec, witness_load, &failure);
-        let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(opening));
-        let queues = opened.unwrap_or_else(|| Err("interrupted before the program was ready".to_owned()));
-        let programs = queues.map_err(anyhow::Error::msg)?;
-        let mut topics =
-            Vec::from_iter(programs.into_iter().map(|program| trial::erase_receivers(program, None)));
-        if let Some(queue) = config.witness_queue().filter(|_| self.needs_witness() && !has_own_witness) {
-            topics.extend(with_queues(&self.spec.subject, &queue.into(), 0..1, self.runtime, Erase)?);
+        let opened = block_on(self.runtime, self.stop.run_until_cancelled(opening));
+        let programs =
+            opened.context("interrupted before the program was ready")?.map_err(anyhow::Error::msg)?;
+        let mut topics: Topics =
+            programs.into_iter().map(|program| trial::erase_receivers(program, None)).collect();
+        if self.needs_witness()
+            && !program_fills_witness
+            && let Some(queue) = config.witness_queue()
+        {
+            topics.extend(self.open_separate_witness(&queue)?);
         }
-        let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
-        failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
+        self.run_until_failure(&topics, &failure)
     }
 
     /// Connects to a service's broker and runs the trial.
@@ -187,11 +180,19 @@ impl QueueTrial<'_> {
         let failure = Failure::new(self.stop);
         let TrialConfig { profile, trial_id, shard, .. } = &self.spec;
         let opening = Service::open(config, broker, profile, *trial_id, *shard, failure.clone());
-        let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
+        let opened = block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
         let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];
-        let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
-        failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
+        self.run_until_failure(&topics, &failure)
+    }
+
+    /// Runs the trial. If the client notes a `failure`, that stops the trial and replaces its result.
+    fn run_until_failure(self, topics: &[Arc<dyn Topic>], failure: &Failure) -> anyhow::Result<PassResult> {
+        let result = QueueTrial { stop: &failure.stop, ..self }.run(topics);
+        match failure.reason() {
+            Some(reason) => anyhow::bail!("{reason}"),
+            None => Ok(result),
+        }
     }
 
     /// One shard of a trial has the witness. Shards without a coordinator get no faults.
@@ -204,83 +205,116 @@ impl QueueTrial<'_> {
         self.can_have_witness() && witness::is_needed(&self.spec.profile)
     }
 
-    fn topics(&self, has_witness: bool) -> Range<u16> {
-        let end = self.spec.first_topic.saturating_add(self.spec.profile.queues());
-        self.spec.first_topic..end.saturating_add(has_witness.into())
+    /// The numbers of the topics that take the load, and its dead letters.
+    fn loaded_topics(&self) -> Range<u16> {
+        let first = self.spec.first_topic;
+        first..first.saturating_add(self.spec.profile.queues())
     }
 
-    fn over(self, topics: &[Arc<dyn Topic>]) -> PassResult {
-        let emit = self.emit;
+    /// The loaded topics, and one more if this shard needs a witness.
+    fn topics_with_witness(&self) -> Range<u16> {
+        let mut topics = self.loaded_topics();
+        if self.needs_witness() {
+            topics.end = topics.end.saturating_add(1);
+        }
+        topics
+    }
+
+    /// Whether this shard removes its topics at the end. Any shard may create the group of consumers that come late.
+    /// That group must stay until the first shard, which ends last, removes it.
+    fn removes_topics(&self) -> bool {
+        let consumers_come_late =
+            self.spec.profile.phases.iter().any(|phase| phase.consumers == Consumers::Absent);
+        let is_coordinated = self.orders.is_some();
+        let leaves_it_to_first_shard = consumers_come_late && is_coordinated && self.spec.shard.index > 0;
+        !leaves_it_to_first_shard
+    }
+
+    /// Runs the load on the opened `topics`, and closes them. Any witnesses come after the loaded topics.
+    fn run(mut self, topics: &[Arc<dyn Topic>]) -> PassResult {
+        let removes = self.removes_topics();
+        let orders = self.orders.take();
+        let (loaded, witnesses) = topics.split_at(self.spec.profile.queues().into());
+
         let stop = self.stop.child_token();
-        let mut on_event = |event: Event| {
+        let measured = self.measure(loaded, witnesses, orders, &stop, &mut |event| {
+            // The trial reports all the time, so a client that has failed for good stops it soon.
             if own_code::check_clients(topics, &self.spec.user_code).is_err() {
                 stop.cancel();
             }
-            emit(&event);
-        };
-        // Any shard may create the group of consumers that come late. It must stay until the first shard, which ends last, removes it.
-        let comes_late = self.spec.profile.phases.iter().any(|phase| phase.consumers == Consumers::Absent);
-        let removes = !comes_late || self.orders.is_none() || self.spec.shard.index == 0;
-        let (loaded, witnesses) = topics.split_at(self.spec.profile.queues().into());
-        let load = |events: &mut dyn FnMut(Event)| {
-            trial::run_erased(
-                loaded,
-                &self.plan,
-                &self.spec,
-                &stop,
-                self.orders,
-                self.clocks.as_ref(),
-                events,
-            )
-        };
-        let outcome = if witnesses.is_empty() {
-            load(&mut on_event)
-        } else {
-            witness::run_beside(witnesses, &*loaded[0], &self.spec, &stop, &mut on_event, load)
-        };
-        let settings = crate::runtime::block_on(self.runtime, async {
-            // The settings of all topics are the same but for their names.
-            let settings = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
-            let mut warnings = trial::for_each_topic(topics, |topic| end(topic, removes)).await.concat();
-            if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
-                warnings.truncate(WARNINGS_MAX);
-                warnings.push(format!("closing or removing a topic failed {more} more times"));
-            }
-            for text in warnings {
-                emit(&Event::Warning { text });
-            }
-            settings
+            (self.emit)(&event);
         });
-        let settings = match settings {
+        let server_settings = block_on(self.runtime, self.close(topics, removes));
+
+        // The failure of a client explains whatever else went wrong, so it goes first.
+        own_code::check_clients(topics, &self.spec.user_code)?;
+        let mut measurement = measured?;
+        own_code::check_headers(&measurement.trial, loaded[0].backend(), &self.spec.profile)?;
+        own_code::add_facts(&mut measurement, loaded, &self.spec);
+        Ok((measurement, topics[0].promise(), server_settings))
+    }
+
+    /// Sends the load to the `loaded` topics. If there are `witnesses`, it fills and checks those beside it.
+    fn measure(
+        &self,
+        loaded: &[Arc<dyn Topic>],
+        witnesses: &[Arc<dyn Topic>],
+        orders: Option<mpsc::Receiver<Order>>,
+        stop: &CancellationToken,
+        on_event: &mut dyn FnMut(Event),
+    ) -> Result<Measurement, TrialError> {
+        let clocks = self.clocks.as_ref();
+        if witnesses.is_empty() {
+            return trial::run_erased(loaded, &self.plan, &self.spec, stop, orders, clocks, on_event);
+        }
+        witness::run_beside(witnesses, &*loaded[0], &self.spec, stop, on_event, |on_event| {
+            trial::run_erased(loaded, &self.plan, &self.spec, stop, orders, clocks, on_event)
+        })
+    }
+
+    /// Reads the server's settings for the record, and then closes the topics. The results are complete by now, so
+    /// failures here are only warnings.
+    async fn close(&self, topics: &[Arc<dyn Topic>], removes: bool) -> ServerSettings {
+        // The settings of all topics are the same but for their names.
+        let read = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
+
+        let failures = trial::for_each_topic(topics, |topic| close_topic(topic, removes)).await.concat();
+        for failure in failures.iter().take(WARNINGS_MAX) {
+            self.warn(failure.clone());
+        }
+        if failures.len() > WARNINGS_MAX {
+            let more = failures.len() - WARNINGS_MAX;
+            self.warn(format!("closing or removing a topic failed {more} more times"));
+        }
+
+        match read {
             Ok(Ok(settings)) => settings,
             Ok(Err(error)) => {
-                emit(&Event::Warning { text: format!("cannot read the server's settings: {error}") });
-                Settings::new()
+                self.warn(format!("cannot read the server's settings: {error}"));
+                ServerSettings::new()
             }
-            Err(_) => Settings::new(),
-        };
-        own_code::check_clients(topics, &self.spec.user_code)?;
-        let mut outcome = outcome?;
-        own_code::check_headers(&outcome.trial, loaded[0].backend(), &self.spec.profile)?;
-        own_code::add_facts(&mut outcome, loaded, &self.spec);
-        Ok((outcome, topics[0].promise(), settings))
+            Err(_timed_out) => ServerSettings::new(),
+        }
+    }
+
+    fn warn(&self, text: String) {
+        (self.emit)(&Event::Warning { text });
     }
 }
 
-/// Closes a queue and removes what the trial created. The results are complete by now, so failures here are only
-/// returned as warnings.
-async fn end(queue: &Arc<dyn Topic>, removes: bool) -> Vec<String> {
-    let mut failed = Vec::new();
-    if let Err(error) = queue.close(CLOSE_DEADLINE).await {
-        failed.push(format!("closing: {error}"));
+/// Closes a topic and, if it `removes`, deletes what the trial created on the server. Returns a text for each failure.
+async fn close_topic(topic: &Arc<dyn Topic>, removes: bool) -> Vec<String> {
+    let mut failures = Vec::new();
+    if let Err(error) = topic.close(CLOSE_DEADLINE).await {
+        failures.push(format!("closing: {error}"));
     }
     if !removes {
-        return failed;
+        return failures;
     }
-    match tokio::time::timeout(CLOSE_DEADLINE, queue.remove()).await {
+    match tokio::time::timeout(CLOSE_DEADLINE, topic.remove()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => failed.push(format!("removing what the trial created: {error}")),
-        Err(_) => failed.push("removing what the trial created took too long".to_owned()),
+        Ok(Err(error)) => failures.push(format!("removing what the trial created: {error}")),
+        Err(_timed_out) => failures.push("removing what the trial created took too long".to_owned()),
     }
-    failed
+    failures
 }

@@ -176,7 +176,7 @@ fn check_settings_of_subject(
     external.retain(|server| is_external(*server));
     let asks_for_members = subject.backend.traits().replicas == Replicas::Members
         && subject.overrides.contains_key("replicas")
-        && Deployment::of(subject).replicas > 1;
+        && Deployment::from_request(subject).replicas > 1;
     if asks_for_members && !external.is_empty() {
         return Err(
             Usage::new(format!("{name} runs already, so `replicas` cannot choose its members")).into()

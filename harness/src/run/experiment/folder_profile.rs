@@ -227,7 +227,7 @@ impl<'a> Writer<'a> {
         name: String,
     ) -> anyhow::Result<Option<String>> {
         let Some(&server) = subject.backend.server_kinds().first() else { return Ok(None) };
-        let Some(file) = Deployment::of(subject).setup.file else { return Ok(None) };
+        let Some(file) = Deployment::from_request(subject).setup.file else { return Ok(None) };
         let original = inputs::identity(&file);
         let setup = ServerSetup { file: Some(file), ..ServerSetup::default() };
         let Some(settings) = setup.settings_for(server)? else { return Ok(None) };

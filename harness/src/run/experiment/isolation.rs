@@ -56,7 +56,7 @@ impl Experiment {
 
     /// Whether a server of the subject is this program.
     fn starts_own_server(&self, subject: &SubjectRequest) -> bool {
-        let Deployment { at, program, .. } = Deployment::of(subject);
+        let Deployment { at, program, .. } = Deployment::from_request(subject);
         let is_given = at.is_some() || program.is_some() || self.sources.is_external(Server::Kv);
         subject.backend.has_own_processes() || (subject.backend == Backend::Kv && !is_given)
     }

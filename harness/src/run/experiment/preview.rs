@@ -119,7 +119,7 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
 }
 
 fn name_with_replicas(subject: &SubjectRequest) -> String {
-    let replicas = Deployment::of(subject).replicas;
+    let replicas = Deployment::from_request(subject).replicas;
     // The store may be one that runs already, with any number of members.
     let is_unknown =
         subject.backend.traits().replicas == Replicas::Members && !subject.overrides.contains_key("replicas");

@@ -70,7 +70,7 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
         let lines = subject.children().into_iter().flat_map(|child| of_server(&child));
         return lines.map(|line| format!("in {}, {line}", subject.name.escape_debug())).collect();
     }
-    let Deployment { image, program, .. } = Deployment::of(subject);
+    let Deployment { image, program, .. } = Deployment::from_request(subject);
     let mut facts = Vec::new();
     if let Some(image) = image {
         facts.push(format!("runs the image {image:?}"));
@@ -90,7 +90,7 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
 
 /// The parts of a server's configuration that need consent.
 fn configuration(subject: &SubjectRequest) -> Vec<String> {
-    let setup = Deployment::of(subject).setup;
+    let setup = Deployment::from_request(subject).setup;
     let mut parts = Vec::new();
     if let Some(file) = &setup.file {
         parts.push(format!("takes its server's settings from {file:?}"));

@@ -83,7 +83,7 @@ fn addresses_without_passwords(sources: &Sources, subjects: &[SubjectRequest]) -
     for subject in subjects {
         // With the name of a server, the flag would reach all subjects on that kind of server.
         if subject.name.parse::<Server>().is_err()
-            && let Some(address) = Deployment::of(subject).at
+            && let Some(address) = Deployment::from_request(subject).at
         {
             addresses.push(format!("{}={}", subject.name, External::at(address).shown()));
         }

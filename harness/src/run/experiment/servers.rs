@@ -71,7 +71,7 @@ impl Sources {
 
 /// Whether the subject's key `at` names its server.
 pub(super) fn has_own_address(subject: &SubjectRequest) -> bool {
-    Deployment::of(subject).at.is_some()
+    Deployment::from_request(subject).at.is_some()
 }
 
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.

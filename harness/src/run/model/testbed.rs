@@ -210,7 +210,7 @@ fn simulate(truth: &Truth, profile: &Profile, harms: &[Harm]) -> Trial {
     if truth.may_lose && !profile.has_faults() {
         delivery.promise.delivery = "at-most-once".to_owned();
     }
-    match &profile.timeline()[..] {
+    match &profile.faults[..] {
         [] => {}
         [fault] => pause(truth, fault.at.0.as_secs() as usize, &mut trial),
         several => pause_each_message(truth, several, &mut trial),
@@ -225,7 +225,7 @@ fn simulate(truth: &Truth, profile: &Profile, harms: &[Harm]) -> Trial {
 fn carry(truth: &Truth, profile: &Profile, phase: &Phase, seconds: u64, windows: &mut Vec<Window>) {
     let plan =
         phase.rate.as_ref().map(|rate| Schedule::new(rate, phase.duration.0, None, None, Shard::WHOLE));
-    let work_s = profile.consumer().map_or(0.0, |it| it.work.mean().as_secs_f64());
+    let work_s = profile.consumer.as_ref().map_or(0.0, |it| it.work.mean().as_secs_f64());
     let workers_per_s = f64::from(profile.most_consumers()) / work_s;
     let (mut backlog, mut due) = (0, 0);
     for second in 0..seconds {

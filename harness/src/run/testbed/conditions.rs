@@ -99,7 +99,8 @@ fn shared_folder(servers: &Servers, request: &SubjectRequest) -> Option<Warning>
 
 /// Whether the server flushes its disk before it acknowledges, as RabbitMQ always does.
 fn flushes(server: &Running, request: &SubjectRequest) -> bool {
-    server.backend().name() == "rabbitmq" || Deployment::of(request).durability == Durability::PowerLoss
+    server.backend().name() == "rabbitmq"
+        || Deployment::from_request(request).durability == Durability::PowerLoss
 }
 
 /// The container engine is in a virtual machine if we see neither its network nor its processes.
@@ -136,7 +137,7 @@ fn one_shard_only(request: &SubjectRequest, profile: &Profile) -> Option<Warning
     }
     let name = &request.name;
     let workers =
-        if profile.consumer().is_some() { " Its consumers had the workers of all shards." } else { "" };
+        if profile.consumer.is_some() { " Its consumers had the workers of all shards." } else { "" };
     let text = format!(
         "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
          each with all of the profile's producers and consumers.{workers}"
@@ -147,9 +148,9 @@ fn one_shard_only(request: &SubjectRequest, profile: &Profile) -> Option<Warning
 /// Warns of the profile's faults that cannot hit the subject. A fault can only hit what the run has started.
 fn faults_left_out(servers: &Servers, request: &SubjectRequest, profile: &Profile) -> Option<Warning> {
     let breakable = servers.breakable_children(request);
-    let all = profile.timeline();
+    let all = &profile.faults;
     let mut left_out = 0;
-    for fault in all.iter() {
+    for fault in all {
         let hits_server = breakable.iter().any(|(child, set)| set.is_hit_by(fault, child.as_deref()));
         if !hits_server && !faults::hits_own_processes(fault, request) {
             left_out += 1;

@@ -12,7 +12,7 @@ pub(crate) async fn read_back(
     request: &SubjectRequest,
     ui: &Ui,
 ) -> Result<queuebench_model::Deployment, String> {
-    let setup = Deployment::of(request).setup;
+    let setup = Deployment::from_request(request).setup;
     let mut deployment = queuebench_model::Deployment {
         version: setup.version,
         server_settings: setup.settings,

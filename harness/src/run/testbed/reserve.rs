@@ -96,7 +96,7 @@ pub(super) async fn guard(
 
 /// The most bytes that all consumers fetch at once when they begin to work off a backlog. It is 0 if no phase builds one.
 fn first_fetch_bytes(profile: &Profile) -> u64 {
-    let prefetch = match profile.consumer() {
+    let prefetch = match &profile.consumer {
         Some(consumer) => u64::from(consumer.prefetch()),
         None => crate::trial::subscription(0, 0, 0).prefetch as u64,
     };

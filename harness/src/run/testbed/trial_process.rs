@@ -202,18 +202,18 @@ impl<'a> Load<'a> {
             stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
         }
         let seed = mix(testbed.seed, pass.index.into());
-        let mut faults = pass.profile.timeline();
+        let mut faults = pass.profile.faults.clone();
         let timeline =
             Timeline::new(&faults, sets, companions.nodes.as_ref(), &companions.queue, seed).stopped_by(stop);
         // A subject that is spared needs no witness queue and no extension.
         faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
-        spec.profile.set_timeline(faults);
+        spec.profile.faults = faults;
         let extension = LoadExtension::add_to(&mut spec.profile);
         let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
-        timeline.add_own_faults(&pass.profile.timeline(), &testbed.user_code.faults);
+        timeline.add_own_faults(&pass.profile.faults, &testbed.user_code.faults);
         if Victim::is_possible(request.backend) {
             let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
-            timeline.kill_clients(&pass.profile.timeline(), &victim);
+            timeline.kill_clients(&pass.profile.faults, &victim);
         }
         Ok((timeline, extension))
     }
@@ -237,7 +237,9 @@ impl<'a> Load<'a> {
     fn add_promise(&self, result: &mut ShardOutput, timeline: &Timeline<'_>) {
         let Self { testbed, request, pass, companions, .. } = *self;
         // A pipeline's client cannot see the queue behind the gateway.
-        if companions.has_pipeline() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
+        if companions.has_pipeline()
+            && Deployment::from_request(request).usual_durability() == Durability::NodeLoss
+        {
             result.durability = queuebench_model::Durability::NodeLoss;
         }
         result.durability = testbed.servers.class_with_upgrades(request, pass.profile, result.durability);

@@ -15,7 +15,7 @@ const LARGE_SHARE: f64 = 1.0 / 3.0;
 pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
     // The CPU time of an embedded queue and of a user's handler is in our process, but is not ours. And what a fault
     // did must be reported, whatever else happened.
-    if spec.embedded || spec.profile.consumer().is_some() || spec.profile.has_faults() {
+    if spec.embedded || spec.profile.consumer.is_some() || spec.profile.has_faults() {
         return;
     }
     for phase in phases {

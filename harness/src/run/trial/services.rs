@@ -199,7 +199,7 @@ fn processor_env(
         ("SHUTDOWN_DEADLINE_S", "30".to_owned()),
     ]);
     for &server in config.queue.server_kinds() {
-        let replicas: Vec<_> = endpoints.of(server).collect();
+        let replicas: Vec<_> = endpoints.of_kind(server).collect();
         anyhow::ensure!(!replicas.is_empty(), "no {server} server was started");
         let variables = server.processor_environment(&replicas, name, config.processors);
         env.extend(variables.with_context(|| format!("the pipeline does not run over {server}"))?);

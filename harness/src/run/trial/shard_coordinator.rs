@@ -241,7 +241,8 @@ drain_first = true
         let profile = Profile::parse(PROFILE, "test").unwrap();
         for (backend, waits) in [("kafka", true), ("nats", false)] {
             let request = crate::subject::SubjectRequest::new(backend, &profile, None).unwrap();
-            let config = crate::subject::configure(&request, &profile, Default::default(), "qb").unwrap();
+            let config =
+                crate::subject::configure_at(&request, &profile, &Default::default(), "qb").unwrap().json;
             let (coordinator, now) = coordinator();
             let mut coordinator = coordinator.after_rebalance(&profile, &config);
             for shard in 0..2 {

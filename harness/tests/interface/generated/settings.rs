@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{Addresses, SubjectRequest, configure};
+use queuebench_harness::subject::{Endpoints, SubjectRequest, configure_at};
 use queuebench_queue::QueueConfig;
 
 use super::comments::{Member, members, spelt};
@@ -60,7 +60,7 @@ fn the_reference_explains_every_setting_of_every_backend() {
         let mut fields = members(&source, &format!("pub struct {config}"));
         assert!(!fields.is_empty(), "{config} is not in {files:?}");
         let request = SubjectRequest::new(backend, &profile, None).unwrap();
-        let configured = configure(&request, &profile, Addresses::default(), "trialname").unwrap();
+        let configured = configure_at(&request, &profile, &Endpoints::default(), "trialname").unwrap().json;
         let settings = &configured[backend];
         assert!(settings.is_object(), "{configured}");
 

@@ -120,7 +120,7 @@ impl Program {
     async fn open(config: ProgramConfig, trial: &TrialConfig, failure: &Failure) -> Result<Self, String> {
         let profile = &trial.profile;
         let launcher = Launcher::new(config, profile)?;
-        let kills = profile.timeline().into_iter().filter(|fault| fault.is(FaultKind::KillConsumer));
+        let kills = profile.faults.iter().filter(|fault| fault.is(FaultKind::KillConsumer));
         let mut kills_due: Vec<_> = kills.map(|fault| fault.at.0).collect();
         kills_due.sort_by(|a, b| b.cmp(a));
         let activity = Arc::new(Mutex::new(Activity { kills_due, ..Activity::default() }));

@@ -102,8 +102,11 @@ impl Service {
         shard: Shard,
         failure: Failure,
     ) -> anyhow::Result<Self> {
-        let source =
-            profile.message().ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
+        let source = profile
+            .workload
+            .message
+            .as_ref()
+            .ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
         let messages = profile.read_messages(source)?;
         let to = config.destination(messages.has_keys() || profile.workload.has_keys());
         let queue = service::attach(broker, &to).await?;

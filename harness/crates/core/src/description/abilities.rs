@@ -3,21 +3,22 @@
 use queuebench_queue::Abilities;
 
 use super::{Endpoints, SubjectRequest, configure_at};
-use crate::profile::{EventKind, Profile};
+use crate::profile::{Consumer, EventKind, Profile};
 
 impl SubjectRequest {
-    /// What its backend states for its settings. Wrong settings give the default; [`configure`](super::configure)
+    /// What its backend states for its settings. Wrong settings give the default; [`configure_at`]
     /// reports them.
     pub fn abilities(&self, profile: &Profile) -> Abilities {
-        self.stated(profile).unwrap_or_default()
+        self.stated_abilities(profile).unwrap_or_default()
     }
 
-    fn stated(&self, profile: &Profile) -> Option<Abilities> {
-        configure_at(self, profile, &Endpoints::default(), "probe").ok()?.client.abilities()
+    /// `None` if its settings are wrong, or it has no consumers of ours.
+    fn stated_abilities(&self, profile: &Profile) -> Option<Abilities> {
+        let configured = configure_at(self, profile, &Endpoints::default(), "probe").ok()?;
+        configured.client.abilities()
     }
 
     /// Why this subject cannot do what the profile asks of its clients; `None` if it can.
-    #[doc(hidden)]
     pub fn obstacle(&self, profile: &Profile) -> Option<String> {
         if let Some(reason) = self.too_many_clients(profile) {
             return Some(reason);
@@ -25,50 +26,45 @@ impl SubjectRequest {
         if profile.workload.groups == 0 && !self.backend.traits().has_queue_clients {
             return Some("`groups = 0` is for queues, and it is not one".to_owned());
         }
-        if self.backend.is_service() || profile.message().is_some() {
+        if self.backend.is_service() || profile.workload.message.is_some() {
             return super::service::cannot_run(self, profile).map(str::to_owned);
         }
         let traits = self.backend.traits();
         if traits.runs_commands {
             return super::program::cannot_run(self, profile).map(str::to_owned);
         }
-        let consumer = profile.consumer()?;
+        let consumer = profile.consumer.as_ref()?;
         if !traits.has_queue_clients {
             return Some("[consumer] is for queues, and it is not one".to_owned());
         }
         // A wrong setting is an error, and must not hide behind a skipped subject.
-        let can = self.stated(profile)?;
-        let regroups = consumer.has_event(EventKind::Join) || consumer.has_event(EventKind::Leave);
-        let obstacles = [
-            (
-                !consumer.delay.0.is_zero() && !can.delays,
-                "`consumer.delay` needs delayed messages, which this client cannot send",
-            ),
-            (
-                profile.has_long_transaction() && !can.holds_snapshots,
-                "a long-transaction needs a queue in a database",
-            ),
-            (
-                consumer.fails() && can.retry.is_none(),
-                "consumers that fail need retries, which this client cannot ask for",
-            ),
-            (
-                profile.workload.consumers > 1 && !can.shares_messages,
-                "it does not share messages among consumers, so `workload.consumers` must be 1",
-            ),
-            (
-                consumer.concurrency > 1 && !can.acknowledges_in_any_order,
-                "its client acknowledges in order, so `consumer.concurrency` must be 1",
-            ),
-            (
-                regroups && !can.regroups,
-                "its guarantee does not cover consumers that join or leave during a load",
-            ),
-        ];
-        obstacles.into_iter().find_map(|(applies, reason)| applies.then(|| reason.to_owned())).or_else(|| {
-            let limit =
-                can.delivery_limit.filter(|it| consumer.fails() && it.most < consumer.max_attempts)?;
-            Some(format!("`consumer.max_attempts` is above its delivery limit, {limit}"))
-        })
+        let abilities = self.stated_abilities(profile)?;
+        missing_ability(&abilities, consumer, profile)
     }
+}
+
+/// The first thing that `[consumer]` asks of a client, and that it cannot do.
+fn missing_ability(can: &Abilities, consumer: &Consumer, profile: &Profile) -> Option<String> {
+    let regroups = consumer.has_event(EventKind::Join) || consumer.has_event(EventKind::Leave);
+    let reason = if !consumer.delay.0.is_zero() && !can.delays {
+        "`consumer.delay` needs delayed messages, which this client cannot send"
+    } else if profile.has_long_transaction() && !can.holds_snapshots {
+        "a long-transaction needs a queue in a database"
+    } else if consumer.fails() && can.retry.is_none() {
+        "consumers that fail need retries, which this client cannot ask for"
+    } else if profile.workload.consumers > 1 && !can.shares_messages {
+        "it does not share messages among consumers, so `workload.consumers` must be 1"
+    } else if consumer.concurrency > 1 && !can.acknowledges_in_any_order {
+        "its client acknowledges in order, so `consumer.concurrency` must be 1"
+    } else if regroups && !can.regroups {
+        "its guarantee does not cover consumers that join or leave during a load"
+    } else if let Some(limit) = can.delivery_limit
+        && consumer.fails()
+        && limit.most < consumer.max_attempts
+    {
+        return Some(format!("`consumer.max_attempts` is above its delivery limit, {limit}"));
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
 }

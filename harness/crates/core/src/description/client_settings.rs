@@ -4,7 +4,6 @@ use queuebench_queue::composite::Strategy;
 use queuebench_queue::{Abilities, QueueConfig};
 use serde_json::Value;
 
-use super::SubjectConfig;
 use super::custom::Custom;
 use super::pipeline::PipelineConfig;
 use super::program::ProgramConfig;
@@ -14,10 +13,9 @@ use crate::store::{StoreAccess, StoreConfig};
 
 /// A subject's settings for one trial, in both forms.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Configured {
     pub client: ClientSettings,
-    /// The released form, in which they reach a shard. Only this one can be written with its secrets.
+    /// The form in which they reach a shard. Only this one can be written with its secrets.
     pub json: Value,
 }
 
@@ -29,7 +27,6 @@ impl From<ClientSettings> for Configured {
 
 /// The settings of each kind of subject.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum ClientSettings {
     Null,
     Queue(QueueConfig),
@@ -65,7 +62,12 @@ impl ClientSettings {
     /// What the subject states of itself; `None` if its settings cannot be read, or it has no consumers of ours.
     pub(super) fn abilities(&self) -> Option<Abilities> {
         match self {
-            Self::Null => Some(SubjectConfig::Null.abilities()),
+            Self::Null => {
+                // Without redelivery, a consumer that leaves takes its messages with it.
+                let mut abilities = Abilities::default();
+                abilities.regroups = false;
+                Some(abilities)
+            }
             Self::Queue(queue) => Some(queue.abilities()),
             Self::Pipeline { .. } => Some(Abilities::default()),
             Self::Custom(custom, settings) => (custom.abilities)(settings),

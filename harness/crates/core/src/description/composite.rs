@@ -30,12 +30,12 @@ impl ChildServers {
 
 impl Backend {
     /// Whether it writes to several queues, be they the usual two or others.
-    #[doc(hidden)]
     pub fn is_composite(self) -> bool {
         self.family() == super::Family::Composite
     }
 
-    /// [`configure`] refuses a composite with more children than the list has room for.
+    /// The composite of these children. It leaves out the servers that the list has no room for; [`configure`] refuses
+    /// so many children.
     pub(super) fn composite_of(children: impl Iterator<Item = Self>) -> Self {
         let mut list = ChildServers { servers: [Server::Nats; MAX_CHILDREN], count: 0 };
         for server in children.flat_map(Self::fixed_servers).take(MAX_CHILDREN) {
@@ -45,6 +45,7 @@ impl Backend {
         Self(Kind::Composite(list))
     }
 
+    /// Only a single queue of ours can be a child.
     pub(super) fn check_as_child(self) -> Result<(), String> {
         if QueueConfig::SINGLE.contains(&self.name()) {
             return Ok(());
@@ -57,15 +58,13 @@ impl Backend {
 }
 
 impl SubjectRequest {
-    /// The children of a composite, in order; none for another subject. [`configure`](super::configure) reports a
+    /// The children of a composite, in order; none for another subject. [`configure_at`](super::configure_at) reports a
     /// child that cannot be read.
-    #[doc(hidden)]
     pub fn children(&self) -> Vec<Self> {
         self.read_children().unwrap_or_default()
     }
 
     /// The table within a composite's `settings` whose keys win for this child. It is added if there is none.
-    #[doc(hidden)]
     pub fn settings_of_child<'t>(settings: &'t mut Table, child: &str) -> &'t mut Table {
         let entry = settings.entry(child).or_insert(Table::new().into());
         if !entry.is_table() {
@@ -74,8 +73,8 @@ impl SubjectRequest {
         entry.as_table_mut().expect("it was just made a table")
     }
 
-    /// A remark for each empty table that is named after a backend and not after a child. Release 0.1.3 took those.
-    #[doc(hidden)]
+    /// A remark for each empty table that is named after a backend and not after a child. Stored profiles have such
+    /// tables, so only one with settings is an error.
     pub fn tables_without_effect(&self) -> Vec<String> {
         let children = self.children();
         let mut remarks = Vec::new();
@@ -124,6 +123,7 @@ impl SubjectRequest {
         Ok(())
     }
 
+    /// The table of each child by its name: the key `children`, or else an empty one for NATS and for Kafka.
     fn declared(&self) -> Table {
         match self.overrides.get(CHILDREN) {
             Some(Value::Table(declared)) => declared.clone(),
@@ -133,31 +133,38 @@ impl SubjectRequest {
         }
     }
 
+    /// Each child as a subject of its own, with the settings that it gets from the composite.
     fn read_children(&self) -> Result<Vec<Self>, ChildError> {
         if !self.backend.is_composite() {
             return Ok(Vec::new());
         }
         let mut children = Vec::new();
         for (name, mut table) in self.declared() {
-            if let (Value::Table(settings), Some(Value::Table(more))) =
-                (&mut table, self.overrides.get(&name))
+            // A table with the child's name beside `children` wins over the one within it.
+            if let Value::Table(settings) = &mut table
+                && let Some(Value::Table(more)) = self.overrides.get(&name)
             {
                 settings.extend(more.clone());
             }
             let mut child = read_child(&name, &table)?;
             child.durability = self.durability;
-            for (key, applies) in
-                [("replicas", child.backend.takes_replicas()), (Deployment::ALLOW_HARM, true)]
-            {
-                if applies && let Some(value) = self.overrides.get(key) {
-                    child.overrides.entry(key).or_insert(value.clone());
-                }
+            if child.backend.takes_replicas() {
+                self.hand_down("replicas", &mut child);
             }
+            self.hand_down(Deployment::ALLOW_HARM, &mut child);
             children.push(child);
         }
         Ok(children)
     }
 
+    /// Gives a child the composite's value of `key`, unless it has its own.
+    fn hand_down(&self, key: &str, child: &mut Self) {
+        if let Some(value) = self.overrides.get(key) {
+            child.overrides.entry(key).or_insert(value.clone());
+        }
+    }
+
+    /// Whether the key has a table that is named after a backend, but after none of the `children`.
     fn is_table_of_stranger(&self, key: &str, children: &[Self]) -> bool {
         key != CHILDREN && self.is_key_of_children(key) && children.iter().all(|child| child.name != key)
     }
@@ -192,18 +199,23 @@ fn children_of_word(word: &BackendName) -> Table {
     children
 }
 
+/// Reads one entry of the table `children`.
 fn read_child(name: &str, table: &Value) -> Result<SubjectRequest, ChildError> {
-    let refuse = |reason: String| ChildError { keys: vec![CHILDREN.to_owned(), name.to_owned()], reason };
+    child_request(name, table)
+        .map_err(|reason| ChildError { keys: vec![CHILDREN.to_owned(), name.to_owned()], reason })
+}
+
+fn child_request(name: &str, table: &Value) -> Result<SubjectRequest, String> {
     let Some(mut overrides) = table.as_table().cloned() else {
-        return Err(refuse("want a table, like { backend = \"redis\" }".to_owned()));
+        return Err("want a table, like { backend = \"redis\" }".to_owned());
     };
     let word: BackendName = match overrides.remove(BACKEND) {
-        Some(Value::String(word)) => word.parse().map_err(refuse)?,
-        Some(other) => return Err(refuse(format!("its `backend` must be a word, not {other}"))),
-        None => name.parse().map_err(|unknown| refuse(format!("{unknown}; or give it a `backend`")))?,
+        Some(Value::String(word)) => word.parse()?,
+        Some(other) => return Err(format!("its `backend` must be a word, not {other}")),
+        None => name.parse().map_err(|unknown| format!("{unknown}; or give it a `backend`"))?,
     };
-    word.backend.check_as_child().map_err(refuse)?;
-    word.add_settings(&mut overrides).map_err(|reason| refuse(format!("its `version` {reason}")))?;
+    word.backend.check_as_child()?;
+    word.add_settings(&mut overrides).map_err(|reason| format!("its `version` {reason}"))?;
     Ok(SubjectRequest { name: name.to_owned(), backend: word.backend, durability: None, overrides })
 }
 
@@ -230,7 +242,7 @@ pub(super) fn configure(
         }
     }
     super::ids::refuse_any(source)?;
-    let of_children = divide(endpoints, &children);
+    let of_children = endpoints_of_children(endpoints, &children);
     check_apart(source, &children, &of_children)?;
     let mut configs = Vec::new();
     for (child, endpoints) in children.iter().zip(&of_children) {
@@ -245,36 +257,46 @@ pub(super) fn configure(
 }
 
 /// The servers of each child. Those of one kind are listed child after child.
-fn divide<'a>(endpoints: &Endpoints<'a>, children: &[SubjectRequest]) -> Vec<Endpoints<'a>> {
-    let mut left = endpoints.running.clone();
+fn endpoints_of_children<'a>(endpoints: &Endpoints<'a>, children: &[SubjectRequest]) -> Vec<Endpoints<'a>> {
+    let mut unassigned = endpoints.running.clone();
     let mut divided = Vec::new();
     for (index, child) in children.iter().enumerate() {
-        let kind = child.backend.server_kinds();
-        let deployment = Deployment::of(child);
-        let first = left.iter().find(|server| kind.contains(&server.backend()));
-        let is_last_of_kind = children[index + 1..].iter().all(|later| later.backend.server_kinds() != kind);
-        let count = match first {
-            _ if is_last_of_kind => usize::MAX,
+        let kinds = child.backend.server_kinds();
+        let deployment = Deployment::from_request(child);
+        let is_last_of_kind = children[index + 1..].iter().all(|later| later.backend.server_kinds() != kinds);
+        let next_server = unassigned.iter().find(|server| kinds.contains(&server.backend()));
+        let count = if is_last_of_kind {
+            usize::MAX
+        } else if next_server.is_some_and(|server| server.external_access().is_some()) {
             // One address leads to all members of a server that runs already.
-            Some(server) if server.external_access().is_some() => 1,
-            _ => deployment.replicas.into(),
+            1
+        } else {
+            usize::from(deployment.replicas)
         };
-        let running = left.extract_if(.., |server| kind.contains(&server.backend())).take(count).collect();
-        let is_external = |server: &Server| deployment.at.is_some() || endpoints.external.contains(server);
-        divided.push(Endpoints { running, external: kind.iter().copied().filter(is_external).collect() });
+        let running =
+            unassigned.extract_if(.., |server| kinds.contains(&server.backend())).take(count).collect();
+
+        let mut external = kinds.to_vec();
+        if deployment.at.is_none() {
+            external.retain(|server| endpoints.external.contains(server));
+        }
+        divided.push(Endpoints { running, external });
     }
     divided
 }
 
-/// Two children on one server would share the trial's queue.
+/// Refuses two children on the same given server. They would share the trial's queue.
 fn check_apart(
     source: Source<'_>,
     children: &[SubjectRequest],
     endpoints: &[Endpoints<'_>],
 ) -> Result<(), SettingsError> {
     let mut given = Vec::new();
-    for (child, endpoints) in children.iter().zip(endpoints).filter(|(_, endpoints)| endpoints.has_given()) {
-        let place = (child.backend.server_kinds(), Deployment::of(child).at);
+    for (child, endpoints) in children.iter().zip(endpoints) {
+        if !endpoints.has_given() {
+            continue;
+        }
+        let place = (child.backend.server_kinds(), Deployment::from_request(child).at);
         if given.contains(&place) {
             let server = endpoints.external.first().map_or(child.backend.name(), |server| server.name());
             return Err(
@@ -339,7 +361,7 @@ mod tests {
         assert_eq!(config["composite"]["strategy"], "best-effort");
         let parts = request.parts();
         assert_ne!(parts[0].deployment, parts[1].deployment);
-        assert_eq!(parts[0].deployment, Deployment::of(&subject("kafka", "").unwrap().0));
+        assert_eq!(parts[0].deployment, Deployment::from_request(&subject("kafka", "").unwrap().0));
     }
 
     #[test]

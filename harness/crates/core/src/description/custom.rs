@@ -27,20 +27,16 @@ pub struct Custom {
 
 impl Custom {
     /// The entry points of `C`.
-    pub(crate) fn of<C: Client>() -> Self {
+    pub(crate) fn for_client<C: Client>() -> Self {
         Self {
             name: C::NAME,
             knows_ids: C::KNOWS_IDS,
             client: TypeId::of::<C>(),
             server: C::SERVER,
             is_in_process: C::IN_PROCESS,
-            configure: |source, spec| {
-                let defaults = serde_json::to_value(C::fresh(spec)).map_err(|error| source.refuse(error))?;
-                let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
-                C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
-            },
+            configure: configure_client::<C>,
             keys: fields::names::<C::Config>,
-            abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?)),
+            abilities: abilities_of_client::<C>,
         }
     }
 
@@ -51,9 +47,11 @@ impl Custom {
         {
             return Err(format!("the name `{}` is taken: give the backend another", self.name));
         }
-        let brokers =
-            Vec::from_iter(Server::ALL.into_iter().filter(|it| !it.has_members()).map(Server::name));
-        if let Some(server) = self.server.filter(|server| !brokers.contains(server)) {
+        let brokers: Vec<_> =
+            Server::ALL.into_iter().filter(|server| !server.has_members()).map(Server::name).collect();
+        if let Some(server) = self.server
+            && !brokers.contains(&server)
+        {
             return Err(format!(
                 "the `SERVER` of {} is `{server}`; want one of {}",
                 self.name,
@@ -68,7 +66,21 @@ impl Custom {
     }
 }
 
-#[doc(hidden)]
+/// The client's defaults for `spec` with the profile's settings over them, once the client has checked them.
+fn configure_client<C: Client>(source: Source<'_>, spec: &QueueSpec<'_>) -> Result<Value, SettingsError> {
+    let defaults = serde_json::to_value(C::fresh(spec)).map_err(|error| source.refuse(error))?;
+    let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
+    C::check(&config).map_err(|error| source.refuse_setting(error))?;
+    Ok(settings)
+}
+
+/// `None` if the client cannot read these settings.
+fn abilities_of_client<C: Client>(settings: &Value) -> Option<Abilities> {
+    let config = C::Config::deserialize(settings).ok()?;
+    Some(C::abilities(&config))
+}
+
+/// The backends that were added, as far as this thread sees them.
 pub fn all() -> Vec<Custom> {
     added_backends::entries()
 }

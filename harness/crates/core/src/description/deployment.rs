@@ -17,14 +17,13 @@ const REPLICAS_MAX: i64 = 5;
 
 impl Backend {
     /// Whether `replicas` sets the number of its servers: a queue's replicas, or a store's members.
-    #[doc(hidden)]
     pub fn takes_replicas(self) -> bool {
         match self.traits().replicas {
             // One child of a composite is enough.
-            Replicas::Copies => {
-                self.has_replicas()
-                    || self.is_composite() && self.server_kinds().iter().any(|server| server.has_replicas())
+            Replicas::Copies if self.is_composite() => {
+                self.server_kinds().iter().any(|server| server.has_replicas())
             }
+            Replicas::Copies => self.has_replicas(),
             Replicas::Members => true,
             Replicas::Nodes | Replicas::None => false,
         }
@@ -33,7 +32,6 @@ impl Backend {
 
 /// One server of a subject, with its replicas.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Part {
     pub server: Server,
     pub deployment: Deployment,
@@ -45,20 +43,19 @@ pub struct Part {
 impl Part {
     /// The name of the composite's child whose server this is.
     pub fn child(&self) -> Option<&str> {
-        self.is_child.then_some(&self.request.name)
+        if self.is_child { Some(&self.request.name) } else { None }
     }
 }
 
 impl SubjectRequest {
     /// The servers that the subject needs, in the order of a composite's children.
-    #[doc(hidden)]
     pub fn parts(&self) -> Vec<Part> {
         let is_child = self.backend.is_composite();
         let requests = if is_child { self.children() } else { vec![self.clone()] };
         let mut parts: Vec<Part> = Vec::new();
         for request in requests {
             for &server in request.backend.server_kinds() {
-                let mut deployment = Deployment::of(&request);
+                let mut deployment = Deployment::from_request(&request);
                 while parts.iter().any(|part| part.server == server && part.deployment == deployment) {
                     deployment.twin += 1;
                 }
@@ -69,7 +66,6 @@ impl SubjectRequest {
     }
 
     /// The deployment of each of its [`parts`](Self::parts).
-    #[doc(hidden)]
     pub fn deployments(&self) -> Vec<Deployment> {
         self.parts().into_iter().map(|part| part.deployment).collect()
     }
@@ -77,7 +73,6 @@ impl SubjectRequest {
 
 /// Subjects with equal deployments share their servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Deployment {
     /// The address of a running server.
     pub at: Option<String>,
@@ -117,68 +112,106 @@ impl Deployment {
         request.overrides.get(Self::ALLOW_HARM).and_then(toml::Value::as_bool) == Some(true)
     }
 
-    /// Reads the deployment keys, ignoring values that [`check`](Self::check) rejects.
-    #[doc(hidden)]
-    pub fn of(request: &SubjectRequest) -> Self {
-        let table = &request.overrides;
-        let text = |key| table.get(key)?.as_str().map(str::to_owned);
-        let class = |table: &toml::Table| table.get("durability")?.clone().try_into::<Durability>().ok();
-        let asked = class(table).or(request.durability);
-        let has_members = request.backend.traits().replicas == Replicas::Members;
-        let is_replicated = asked == Some(Durability::NodeLoss) || has_members;
-        let usual = if is_replicated { REPLICAS_FOR_NODE_LOSS } else { 1 };
-        let replicas = table.get("replicas").and_then(|count| u8::try_from(count.as_integer()?).ok());
-        let mut this = Self {
-            at: text("at"),
-            image: text("image"),
-            program: text("program").map(PathBuf::from),
-            replicas: replicas.unwrap_or(if request.backend.takes_replicas() { usual } else { 1 }),
-            durability: Durability::PowerLoss,
-            setup: setup::of(request),
+    /// Reads the deployment keys of a subject. It ignores wrong values, which [`configure_at`](super::configure_at)
+    /// reports.
+    pub fn from_request(request: &SubjectRequest) -> Self {
+        let asked = request.stated_durability().or(request.durability);
+        let replicas = replica_count(request, asked);
+        Self {
+            at: request.text_setting("at").map(str::to_owned),
+            image: request.text_setting("image").map(str::to_owned),
+            program: request.text_setting("program").map(PathBuf::from),
+            replicas,
+            durability: durability_of_servers(request.backend, asked, replicas),
+            setup: setup::from_request(request),
             twin: 0,
-        };
-        // Stores always flush.
-        if !has_members {
-            let of_servers = request.backend.server_kinds().iter().map(|server| server.default_durability());
-            this.durability = asked.unwrap_or(of_servers.fold(this.usual_durability(), Durability::max));
         }
-        this
     }
 
     /// The default durability class for this number of replicas.
-    #[doc(hidden)]
     pub fn usual_durability(&self) -> Durability {
-        if self.replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
+        usual_durability(self.replicas)
     }
 
-    pub(super) fn check(source: Source<'_>) -> Result<Self, SettingsError> {
+    /// Checks the value of each of the `KEYS` that the subject has.
+    pub(super) fn check(source: Source<'_>) -> Result<(), SettingsError> {
         let SubjectRequest { backend, overrides, .. } = source.request;
-        for (key, value) in Self::KEYS.into_iter().filter_map(|key| Some((key, overrides.get(key)?))) {
-            let problem = match (key, value.as_integer()) {
-                (Self::ALLOW_HARM, _) if value.is_bool() => continue,
-                (Self::ALLOW_HARM, _) => "must be true or false".to_owned(),
-                ("replicas", Some(1)) => continue,
-                ("replicas", Some(2..=REPLICAS_MAX)) if backend.takes_replicas() => continue,
-                ("replicas", Some(2..=REPLICAS_MAX)) => format!("{backend} cannot have replicas; want 1"),
-                ("replicas", _) => format!("must be from 1 to {REPLICAS_MAX}"),
-                _ if value.as_str().is_none_or(str::is_empty) => "must be a non-empty string".to_owned(),
-                ("at", _) if backend.is_custom() => continue,
-                _ if backend.is_composite() => {
-                    "needs a system with one kind of server: give it in the table of a child".to_owned()
-                }
-                _ if backend.server_kinds().len() != 1 => {
-                    format!("needs a system with one kind of server, which {backend} is not")
-                }
-                ("at", _) => {
-                    let server = backend.server_kinds()[0];
-                    let given = value.as_str().and_then(|address| External::at_for(server, address));
-                    let Some(Err(reason)) = given.map(|given| given.check(server)) else { continue };
-                    reason
-                }
-                _ => continue,
+        for key in Self::KEYS {
+            let Some(value) = overrides.get(key) else { continue };
+            let checked = match key {
+                Self::ALLOW_HARM if value.is_bool() => Ok(()),
+                Self::ALLOW_HARM => Err("must be true or false".to_owned()),
+                "replicas" => check_replicas(*backend, value),
+                _ => check_choice_of_server(*backend, key, value),
             };
-            return Err(source.refuse_key(&[key], problem));
+            checked.map_err(|reason| source.refuse_key(&[key], reason))?;
         }
-        Ok(Self::of(source.request))
+        Ok(())
     }
+}
+
+/// The subject's key `replicas`, or else as many as the durability that was `asked` for needs.
+fn replica_count(request: &SubjectRequest, asked: Option<Durability>) -> u8 {
+    if let Some(stated) = request.overrides.get("replicas").and_then(toml::Value::as_integer)
+        && let Ok(count) = u8::try_from(stated)
+    {
+        return count;
+    }
+    let is_store = request.backend.traits().replicas == Replicas::Members;
+    let must_survive_node_loss = is_store || asked == Some(Durability::NodeLoss);
+    if must_survive_node_loss && request.backend.takes_replicas() { REPLICAS_FOR_NODE_LOSS } else { 1 }
+}
+
+/// The class that a backend's servers are configured for.
+fn durability_of_servers(backend: Backend, asked: Option<Durability>, replicas: u8) -> Durability {
+    // Stores always flush.
+    if backend.traits().replicas == Replicas::Members {
+        return Durability::PowerLoss;
+    }
+    if let Some(asked) = asked {
+        return asked;
+    }
+    // A server that is safer by default stays so.
+    let mut class = usual_durability(replicas);
+    for server in backend.server_kinds() {
+        class = class.max(server.default_durability());
+    }
+    class
+}
+
+fn usual_durability(replicas: u8) -> Durability {
+    if replicas >= REPLICAS_FOR_NODE_LOSS { Durability::NodeLoss } else { Durability::ProcessCrash }
+}
+
+fn check_replicas(backend: Backend, value: &toml::Value) -> Result<(), String> {
+    match value.as_integer() {
+        Some(1) => Ok(()),
+        Some(2..=REPLICAS_MAX) if backend.takes_replicas() => Ok(()),
+        Some(2..=REPLICAS_MAX) => Err(format!("{backend} cannot have replicas; want 1")),
+        _ => Err(format!("must be from 1 to {REPLICAS_MAX}")),
+    }
+}
+
+/// Checks `at`, `image` or `program`.
+fn check_choice_of_server(backend: Backend, key: &str, value: &toml::Value) -> Result<(), String> {
+    let text = value.as_str().unwrap_or_default();
+    if text.is_empty() {
+        return Err("must be a non-empty string".to_owned());
+    }
+    // A user's own client reads its address itself.
+    if key == "at" && backend.is_custom() {
+        return Ok(());
+    }
+    if backend.is_composite() {
+        return Err("needs a system with one kind of server: give it in the table of a child".to_owned());
+    }
+    let &[server] = backend.server_kinds() else {
+        return Err(format!("needs a system with one kind of server, which {backend} is not"));
+    };
+    if key == "at"
+        && let Some(given) = External::at_for(server, text)
+    {
+        given.check(server)?;
+    }
+    Ok(())
 }

@@ -6,7 +6,6 @@
 use super::{Backend, Kind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Family {
     /// A queue on a server, with a client of ours.
     Queue,
@@ -31,7 +30,6 @@ pub enum Family {
 
 /// What the key `replicas` counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Replicas {
     /// The run does not choose how many servers it has.
     None,
@@ -44,7 +42,6 @@ pub enum Replicas {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Traits {
     /// What a record says that it compares, if all its subjects agree.
     pub compared: &'static str,
@@ -126,7 +123,6 @@ impl Family {
     }
 }
 
-#[doc(hidden)]
 impl Backend {
     pub fn family(self) -> Family {
         match self.0 {

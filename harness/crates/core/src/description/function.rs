@@ -25,15 +25,12 @@ impl BackendName {
 
 impl SubjectRequest {
     /// The subject, if `named` is an operation or a store of a load test.
-    #[doc(hidden)]
     pub fn of_function(named: &BackendName) -> Option<Self> {
         let BackendName { name, backend } = named.clone();
-        backend.traits().is_test_code.then(|| Self {
-            name,
-            backend,
-            durability: None,
-            overrides: toml::Table::new(),
-        })
+        if !backend.traits().is_test_code {
+            return None;
+        }
+        Some(Self { name, backend, durability: None, overrides: toml::Table::new() })
     }
 }
 
@@ -59,12 +56,18 @@ fn configure_store(source: Source<'_>) -> Result<Configured, SettingsError> {
         return Err(source.refuse("a store needs keys in the profile's workload"));
     }
     for phase in &source.profile.phases {
-        let refuse = |reason: String| source.refuse(format!("phase `{}`: {reason}", phase.name));
-        let operation = StoreOperation::of_phase(phase.operation.as_deref()).map_err(refuse)?;
-        if matches!(operation, StoreOperation::GetSerializable | StoreOperation::Range) {
-            let name = operation.name();
-            return Err(refuse(format!("a test's store has no `{name}`; want put, get, mixed or cas")));
+        if let Err(reason) = check_store_operation(phase.operation.as_deref()) {
+            return Err(source.refuse(format!("phase `{}`: {reason}", phase.name)));
         }
     }
     Ok(ClientSettings::Function.into())
+}
+
+/// A test's store has only the operations of the trait `Store`.
+fn check_store_operation(word: Option<&str>) -> Result<(), String> {
+    let operation = StoreOperation::of_phase(word)?;
+    if matches!(operation, StoreOperation::GetSerializable | StoreOperation::Range) {
+        return Err(format!("a test's store has no `{}`; want put, get, mixed or cas", operation.name()));
+    }
+    Ok(())
 }

@@ -13,19 +13,20 @@ pub(super) const MESSAGE_IDS: &str = "message_ids";
 impl SubjectRequest {
     /// What the subject's table says, or else the workload. By default a backend that deduplicates gets ids, and
     /// any other gets `None`.
-    #[doc(hidden)]
     pub fn message_ids(&self, profile: &Profile, config: &Value) -> Option<MessageIds> {
         // A composite needs ids in any case, and the trial's own tell it what each child holds.
         if self.backend.is_composite() {
             return Some(MessageIds::Unique);
         }
+        if let Some(stated) = self.own_ids().or(profile.workload.message_ids) {
+            return Some(stated);
+        }
         let deduplicates = ClientSettings::from_json(config).is_ok_and(|client| client.knows_ids());
-        self.own_ids().or(profile.workload.message_ids).or(deduplicates.then_some(MessageIds::Unique))
+        if deduplicates { Some(MessageIds::Unique) } else { None }
     }
 
     /// Turns ids off for a plain NATS under a built-in profile without faults: no other broker pays for them. `named`
     /// is the profile that the user named, and `load` is what the flags made of it. A baseline with ids keeps them on.
-    #[doc(hidden)]
     pub fn omit_needless_ids(&mut self, named: &Profile, load: &Profile, baseline: &[Subject]) {
         // A baseline that does not tell is from a release that always sent ids by default.
         let had_ids =
@@ -36,25 +37,27 @@ impl SubjectRequest {
         }
     }
 
+    /// The key `message_ids` of its own table, if that is valid.
     fn own_ids(&self) -> Option<MessageIds> {
         self.overrides.get(MESSAGE_IDS)?.clone().try_into().ok()
     }
 }
 
+/// Checks the subject's key `message_ids`.
 pub(super) fn check(source: Source<'_>) -> Result<(), SettingsError> {
-    let backend = source.request.backend;
-    match source.request.own_ids() {
-        _ if !source.request.overrides.contains_key(MESSAGE_IDS) => Ok(()),
-        None => Err(source.refuse_key(&[MESSAGE_IDS], "want \"unique\" or \"none\"")),
-        Some(_) if !backend.traits().chooses_ids => refuse_any(source),
-        Some(_) => Ok(()),
+    let request = source.request;
+    if request.overrides.contains_key(MESSAGE_IDS) && request.own_ids().is_none() {
+        return Err(source.refuse_key(&[MESSAGE_IDS], "want \"unique\" or \"none\""));
     }
+    if request.backend.traits().chooses_ids { Ok(()) } else { refuse_any(source) }
 }
 
-/// For a subject whose ids the trial does not choose.
+/// Refuses the key `message_ids`, for a subject whose ids the trial does not choose.
 pub(super) fn refuse_any(source: Source<'_>) -> Result<(), SettingsError> {
-    let problem = format!("has no effect on {}; remove it", source.request.backend);
-    source.request.own_ids().map_or(Ok(()), |_| Err(source.refuse_key(&[MESSAGE_IDS], problem)))
+    if source.request.own_ids().is_none() {
+        return Ok(());
+    }
+    Err(source.refuse_key(&[MESSAGE_IDS], format!("has no effect on {}; remove it", source.request.backend)))
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ pub(super) const STRATEGY: &str = "strategy";
 
 impl SubjectRequest {
     /// Whether a setting of this name has an effect on it.
-    #[doc(hidden)]
     pub fn has_setting(&self, key: &str) -> bool {
         let backend = self.backend;
         if backend.is_service() {

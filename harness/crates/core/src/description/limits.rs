@@ -1,10 +1,9 @@
 //! The longest message that a subject accepts, as far as that is known before its servers start.
 
 use queuebench_testcontainers::Server;
-use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{Backend, SubjectConfig};
+use super::{Backend, ClientSettings};
 
 /// The longest request that both stores accept by default.
 const REQUEST_BYTES_MAX: usize = 1_572_864;
@@ -14,13 +13,14 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 /// The longest message, in bytes, that the subject in `config` accepts. `None` if there is no limit or an external
 /// server sets it. `is_given` says whether a server was given by address.
 pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Server) -> bool) -> Option<usize> {
-    let of_ours = |server, limit| (!is_given(server)).then_some(limit);
     if backend.is_store() {
-        return of_ours(*backend.server_kinds().first()?, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES);
+        let server = *backend.server_kinds().first()?;
+        return if is_given(server) { None } else { Some(REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES) };
     }
-    match SubjectConfig::deserialize(config).ok()? {
-        SubjectConfig::Pipeline(_) => Some(super::pipeline::MAX_PAYLOAD_BYTES),
+    match ClientSettings::from_json(config).ok()? {
+        ClientSettings::Pipeline { .. } => Some(super::pipeline::MAX_PAYLOAD_BYTES),
         // A queue server of ours is sized for the load.
-        other => other.queue()?.longest_payload(),
+        ClientSettings::Queue(queue) => queue.longest_payload(),
+        _ => None,
     }
 }

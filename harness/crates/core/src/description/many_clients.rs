@@ -7,26 +7,50 @@ use queuebench_queue::Footprint;
 use super::{Family, SubjectRequest};
 use crate::profile::Profile;
 
-/// The producers and the consumers of one shard, where each has a thread.
-const WITH_OWN_THREADS_MAX: [u32; 2] = [256, 512];
-/// The same where a client has several threads of its library, or a process on its server.
-const HEAVY_MAX: [u32; 2] = [1_024; 2];
-/// Our threads, the histograms' file and the like.
-const FURTHER_FILES: u32 = 64;
-
-/// Topics, producers and consumers of one shard.
-fn counts(profile: &Profile) -> [u32; 3] {
-    let workload = &profile.workload;
-    let members =
-        profile.consumer().map_or(workload.consumers.into(), |it| it.members(workload.consumers).len());
-    let groups = u32::from(workload.topics) * u32::from(workload.reading_groups());
-    let consumers = groups.saturating_mul(members.try_into().unwrap_or(u32::MAX));
-    [profile.queues().into(), workload.all_producers().into(), consumers]
+/// How many producers and consumers one shard may have.
+#[derive(Clone, Copy)]
+struct ClientLimits {
+    producers: u32,
+    consumers: u32,
 }
 
-#[doc(hidden)]
+/// Where each client has a thread.
+const WITH_OWN_THREADS: ClientLimits = ClientLimits { producers: 256, consumers: 512 };
+/// Where a client has several threads of its library, or a process on its server.
+const WITH_HEAVY_CLIENTS: ClientLimits = ClientLimits { producers: 1_024, consumers: 1_024 };
+/// Our threads, the histograms' file and the like.
+const FURTHER_FILES: u64 = 64;
+
+/// What one shard opens in the course of a trial.
+struct ShardSize {
+    topics: u32,
+    producers: u32,
+    consumers: u32,
+}
+
+impl ShardSize {
+    fn from_profile(profile: &Profile) -> Self {
+        let workload = &profile.workload;
+        let groups = u32::from(workload.topics) * u32::from(workload.reading_groups());
+        let members = u32::try_from(profile.members_of_group()).unwrap_or(u32::MAX);
+        Self {
+            topics: profile.queues().into(),
+            producers: workload.all_producers().into(),
+            consumers: groups.saturating_mul(members),
+        }
+    }
+}
+
+/// More clients of one kind than a subject can have.
+struct Excess {
+    /// `producers` or `consumers`.
+    clients: &'static str,
+    wanted: u32,
+    most: u32,
+}
+
 impl SubjectRequest {
-    /// `None` if its clients cannot share threads.
+    /// What its topics and clients cost; `None` if its clients cannot share threads.
     fn footprint(&self, profile: &Profile) -> Option<Footprint> {
         match self.backend.family() {
             Family::Queue | Family::Composite => Some(self.abilities(profile).footprint),
@@ -40,21 +64,29 @@ impl SubjectRequest {
         }
     }
 
+    /// The first kind of client of which a shard has more than `limits` allow.
+    fn excess(&self, size: &ShardSize, limits: ClientLimits) -> Option<Excess> {
+        if size.producers > limits.producers {
+            return Some(Excess { clients: "producers", wanted: size.producers, most: limits.producers });
+        }
+        if size.consumers > limits.consumers && self.backend.traits().has_consumers {
+            return Some(Excess { clients: "consumers", wanted: size.consumers, most: limits.consumers });
+        }
+        None
+    }
+
     /// Why it cannot have the profile's clients; `None` if it can.
     pub(super) fn too_many_clients(&self, profile: &Profile) -> Option<String> {
-        let [_, producers, consumers] = counts(profile);
-        let exceeded = |[most_producers, most_consumers]: [u32; 2]| {
-            let has_too_many = consumers > most_consumers && self.backend.traits().has_consumers;
-            (producers > most_producers)
-                .then_some((producers, most_producers, "producers"))
-                .or(has_too_many.then_some((consumers, most_consumers, "consumers")))
+        let size = ShardSize::from_profile(profile);
+        // Every subject can have a load within the lowest limits.
+        self.excess(&size, WITH_OWN_THREADS)?;
+        let (limits, cost_of_each) = match self.footprint(profile) {
+            None => (WITH_OWN_THREADS, "a thread of its own"),
+            Some(Footprint { heavy_part: Some(part), .. }) => (WITH_HEAVY_CLIENTS, part),
+            // A client that takes only a connection has no limit beside the profile's own.
+            Some(Footprint { heavy_part: None, .. }) => return None,
         };
-        exceeded(WITH_OWN_THREADS_MAX)?;
-        let (bounds, part) = match self.footprint(profile) {
-            Some(footprint) => (HEAVY_MAX, footprint.heavy_part?),
-            None => (WITH_OWN_THREADS_MAX, "a thread of its own"),
-        };
-        let (wanted, most, clients) = exceeded(bounds)?;
+        let Excess { clients, wanted, most } = self.excess(&size, limits)?;
         let can_be_divided =
             !self.backend.traits().needs_one_process && u32::from(profile.workload.topics) <= most;
         let way_out = if can_be_divided {
@@ -63,26 +95,27 @@ impl SubjectRequest {
             format!("give fewer topics or {clients}")
         };
         Some(format!(
-            "it can have {most} {clients} and the load has {wanted}, since each takes {part}; {way_out}"
+            "it can have {most} {clients} and the load has {wanted}, since each takes {cost_of_each}; {way_out}"
         ))
     }
 
     /// About how many files one shard has open. 0 if that is not known.
     pub fn open_files(&self, profile: &Profile) -> u64 {
-        self.footprint(profile).map_or(0, |footprint| {
-            let each = counts(profile).into_iter().zip(footprint.files);
-            each.map(|(count, files)| u64::from(count) * u64::from(files)).sum::<u64>()
-                + u64::from(FURTHER_FILES)
-        })
+        let Some(footprint) = self.footprint(profile) else { return 0 };
+        let [for_topic, for_producer, for_consumer] = footprint.files.map(u64::from);
+        let size = ShardSize::from_profile(profile);
+        u64::from(size.topics) * for_topic
+            + u64::from(size.producers) * for_producer
+            + u64::from(size.consumers) * for_consumer
+            + FURTHER_FILES
     }
 
     /// About how long each trial needs to open its topics and connect its clients, and to remove them again.
     pub fn connecting_time(&self, profile: &Profile) -> Duration {
-        let [topics, producers, consumers] = counts(profile);
-        self.footprint(profile).map_or(Duration::ZERO, |footprint| {
-            let clients = producers.saturating_add(consumers).saturating_mul(profile.shards.into());
-            footprint.time_for_topic * topics + footprint.time_for_client * clients
-        })
+        let Some(footprint) = self.footprint(profile) else { return Duration::ZERO };
+        let size = ShardSize::from_profile(profile);
+        let clients = size.producers.saturating_add(size.consumers).saturating_mul(profile.shards.into());
+        footprint.time_for_topic * size.topics + footprint.time_for_client * clients
     }
 }
 

@@ -10,7 +10,6 @@ use crate::profile::{Profile, did_you_mean};
 
 /// A word of `--backends`, or the value of a subject's `backend`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BackendName {
     /// Like `nats`, `pgmq`, `nats@2.11.3` or `redis+kafka`.
     pub name: String,
@@ -27,14 +26,18 @@ impl Backend {
 impl BackendName {
     /// Every backend, and then every preset. So a user's own backend may have a preset's name.
     pub fn all() -> impl Iterator<Item = Self> {
-        let presets = names::all().filter(|(_, meaning, _)| matches!(meaning, Meaning::Preset { .. }));
-        Backend::known().map(Self::from).chain(
-            presets
-                .map(|(name, _, backend)| Self { name: name.to_owned(), backend: Backend::named(backend) }),
-        )
+        let mut all: Vec<Self> = Backend::known().map(Self::from).collect();
+        for (name, meaning, backend) in names::all() {
+            if matches!(meaning, Meaning::Preset { .. }) {
+                all.push(Self { name: name.to_owned(), backend: Backend::named(backend) });
+            }
+        }
+        all.into_iter()
     }
 
+    /// What follows the `@` of a word like `nats@2.11.3`.
     pub fn version(&self) -> Option<&str> {
+        // A user's own backend may have `@` in its name, and in a composite it belongs to a child.
         if self.name == self.backend.name() || self.backend.is_composite() {
             return None;
         }
@@ -42,9 +45,14 @@ impl BackendName {
         Some(version)
     }
 
+    /// `nats` for `nats@2.11.3`.
     pub fn without_version(&self) -> Self {
-        let length = self.name.len() - self.version().map_or(0, |version| version.len() + 1);
-        Self { name: self.name[..length].to_owned(), backend: self.backend }
+        match self.name.split_once('@') {
+            Some((plain, _)) if self.version().is_some() => {
+                Self { name: plain.to_owned(), backend: self.backend }
+            }
+            _ => self.clone(),
+        }
     }
 
     /// The same kind of subject on this version of its server.
@@ -70,34 +78,39 @@ impl BackendName {
         if let Some((key, value)) = self.preset() {
             settings.entry(key).or_insert(value.into());
         }
-        if let Some(version) = self.version()
-            && let Some(other) = settings.insert(release::VERSION.to_owned(), version.into())
-            && other.as_str().map(release::without_v) != Some(version)
-        {
-            return Err(format!("is {other}, but `{}` says {version}", self.name));
+        let Some(version) = self.version() else { return Ok(()) };
+        let replaced = settings.insert(release::VERSION.to_owned(), version.into());
+        match replaced {
+            Some(other) if other.as_str().map(release::without_v) != Some(version) => {
+                Err(format!("is {other}, but `{}` says {version}", self.name))
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// The key and value of the setting that the name stands for.
     pub(super) fn preset(&self) -> Option<(&'static str, &'static str)> {
-        match names::all().find(|&(name, _, backend)| {
-            name == self.without_version().name && backend == self.backend.name()
-        })? {
-            (_, Meaning::Preset { key, value }, _) => Some((key, value)),
+        let plain = self.without_version().name;
+        let (_, meaning, _) =
+            names::all().find(|&(name, _, backend)| name == plain && backend == self.backend.name())?;
+        match meaning {
+            Meaning::Preset { key, value } => Some((key, value)),
             _ => None,
         }
     }
 
     /// Whether the subject is of this kind, or a pipeline over it.
     pub fn covers(&self, subject: &SubjectRequest) -> bool {
-        if self.backend.is_composite() && self.backend != Backend::Composite {
+        let names_children = self.backend.is_composite() && self.backend != Backend::Composite;
+        if names_children {
             return subject.backend == self.backend;
         }
-        let has = |(key, value)| subject.overrides.get(key).and_then(toml::Value::as_str) == Some(value);
-        (subject.backend.name() == self.backend.name() || subject.backend.of_pipeline() == Some(self.backend))
-            && self.preset().is_none_or(has)
-            && self.version().is_none_or(|version| has((release::VERSION, version)))
+        let has_backend = subject.backend.name() == self.backend.name()
+            || subject.backend.of_pipeline() == Some(self.backend);
+        let has_preset = self.preset().is_none_or(|(key, value)| subject.text_setting(key) == Some(value));
+        let has_version =
+            self.version().is_none_or(|version| subject.text_setting(release::VERSION) == Some(version));
+        has_backend && has_preset && has_version
     }
 }
 
@@ -111,7 +124,8 @@ impl FromStr for Backend {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        find(word, &Self::known().map(BackendName::from).collect::<Vec<_>>()).map(|found| found.backend)
+        let known: Vec<_> = Self::known().map(BackendName::from).collect();
+        Ok(find(word, &known)?.backend)
     }
 }
 
@@ -122,50 +136,60 @@ impl FromStr for BackendName {
         // They come last, since a user's own backend may be called `program` or `service`.
         let last = [super::program::WITHOUT_SERVER, super::service::WITHOUT_SERVER];
         let known: Vec<_> = Self::all().chain(last.map(Self::from)).collect();
-        find(word, &known).or_else(|unknown| {
-            if word.contains('+') {
-                return Self::composite(word);
-            }
-            let (name, version) = word.split_once('@').ok_or(unknown)?;
-            find(name, &known)?.with_version(version)
-        })
+        let unknown = match find(word, &known) {
+            Ok(found) => return Ok(found),
+            Err(unknown) => unknown,
+        };
+        if word.contains('+') {
+            return Self::composite(word);
+        }
+        match word.split_once('@') {
+            Some((name, version)) => find(name, &known)?.with_version(version),
+            None => Err(unknown),
+        }
     }
 }
 
-/// The exact name goes first, since a user's own backend may be called `pg`.
+/// Finds `word` among the `known` names, in any of its spellings. An error lists them all.
 fn find(word: &str, known: &[BackendName]) -> Result<BackendName, String> {
-    let spellings = [word.to_owned(), word.to_ascii_lowercase(), names::canonical(word)];
-    let found = spellings.iter().find_map(|spelling| known.iter().find(|known| known.name == *spelling));
-    found.cloned().ok_or_else(|| {
-        let known: Vec<_> = known.iter().map(|known| known.name.as_str()).collect();
-        format!(
-            "`{word}` is not a backend{}; the backends are {}",
-            hint(&spellings[2], &known),
-            known.join(", ")
-        )
-    })
+    let lower_case = word.to_ascii_lowercase();
+    let canonical = names::canonical(word);
+    // The exact name goes first, since a user's own backend may be called `pg`.
+    for spelling in [word, &lower_case, &canonical] {
+        if let Some(found) = known.iter().find(|known| known.name == spelling) {
+            return Ok(found.clone());
+        }
+    }
+    let known: Vec<_> = known.iter().map(|known| known.name.as_str()).collect();
+    Err(format!(
+        "`{word}` is not a backend{}; the backends are {}",
+        hint(&canonical, &known),
+        known.join(", ")
+    ))
 }
 
+/// What the user may have meant by a word that is no backend, in parentheses. It may be empty.
 fn hint(word: &str, known: &[&str]) -> String {
-    match names::all().find(|(other, ..)| *other == word) {
-        Some((_, Meaning::Compatible, backend)) => {
-            format!(" (`{backend}` speaks its protocol: start it, and give `--at {backend}=HOST:PORT`)")
-        }
-        _ if word == "all" => {
-            let queues = queuebench_queue::QueueConfig::SINGLE.iter().copied();
-            let brokers: Vec<_> = queues.filter(|name| !Backend::named(name).is_embedded()).collect();
-            format!(" (for all brokers, list them: {})", brokers.join(","))
-        }
-        _ => did_you_mean(word, known.iter().copied()),
+    if let Some((_, Meaning::Compatible, backend)) = names::all().find(|(other, ..)| *other == word) {
+        return format!(" (`{backend}` speaks its protocol: start it, and give `--at {backend}=HOST:PORT`)");
     }
+    if word == "all" {
+        let queues = queuebench_queue::QueueConfig::SINGLE.iter().copied();
+        let brokers: Vec<_> = queues.filter(|name| !Backend::named(name).is_embedded()).collect();
+        return format!(" (for all brokers, list them: {})", brokers.join(","));
+    }
+    did_you_mean(word, known.iter().copied())
 }
 
 /// The profile's table for a subject. `--backends postgres` also finds a `[subjects.PostgreSQL]` that names no backend.
 pub(super) fn table_of<'p>(name: &str, profile: &'p Profile) -> Option<&'p toml::Table> {
-    profile.subjects.get(name).or_else(|| {
-        let mut plain = profile.subjects.iter().filter(|(_, table)| !table.contains_key("backend"));
-        plain
-            .find(|(key, _)| key.parse::<BackendName>().is_ok_and(|it| it.name == name))
-            .map(|(_, table)| table)
-    })
+    if let Some(table) = profile.subjects.get(name) {
+        return Some(table);
+    }
+    for (key, table) in &profile.subjects {
+        if !table.contains_key("backend") && key.parse::<BackendName>().is_ok_and(|word| word.name == name) {
+            return Some(table);
+        }
+    }
+    None
 }

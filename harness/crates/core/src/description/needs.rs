@@ -15,45 +15,56 @@ const NATS_2_11_IN_FLIGHT: u32 = 5_000;
 
 impl SubjectRequest {
     /// Raises `needs` to what this subject takes under `profile`.
-    #[doc(hidden)]
     pub fn raise_needs(&self, profile: &Profile, needs: &mut Needs) {
         for child in self.children() {
             child.raise_needs(profile, needs);
         }
-        let load = &profile.workload;
-        let members = profile.consumer().map_or(load.consumers.into(), |it| it.members(load.consumers).len());
-        let clients = usize::from(load.producers) + members * usize::from(load.reading_groups());
-        let is_stock = self.overrides.get("client").and_then(toml::Value::as_str) == Some("stock");
-        let pool = self.overrides.get("pool_size").and_then(|size| u8::try_from(size.as_integer()?).ok());
+        let workload = &profile.workload;
+        let consumers = profile.members_of_group() * usize::from(workload.reading_groups());
+        let clients = usize::from(workload.producers) + consumers;
         // Beside its pool, a client may listen, or publish dead letters.
-        let each = pool.map_or(if is_stock { USUAL_POOL } else { 1 }, usize::from) + 1;
+        let for_client = self.pool_size() + 1;
+        let for_queue = clients * for_client + CONNECTIONS_PER_QUEUE;
         let queues = usize::from(profile.queues()) * usize::from(profile.shards);
-        needs.connections =
-            needs.connections.max((clients * each + CONNECTIONS_PER_QUEUE).saturating_mul(queues));
+        needs.connections = needs.connections.max(for_queue.saturating_mul(queues));
         needs.payload_bytes = needs.payload_bytes.max(profile.longest_message());
     }
 
+    /// The connections in the pool of each of its clients.
+    fn pool_size(&self) -> usize {
+        if let Some(stated) = self.overrides.get("pool_size").and_then(toml::Value::as_integer)
+            && let Ok(size) = u8::try_from(stated)
+        {
+            return size.into();
+        }
+        if self.text_setting("client") == Some("stock") { USUAL_POOL } else { 1 }
+    }
+
     /// Adds the subject's own log-in and properties, with which the probe of a given Kafka connects.
-    #[doc(hidden)]
     pub fn with_client_settings(&self, mut needs: Needs) -> Needs {
         let mut own = self.overrides.clone();
         own.retain(|key, _| ["properties", "sasl", "session_timeout_ms", "tls"].contains(&key));
-        needs.kafka_client = Some(own).filter(|own| !own.is_empty()).and_then(|own| own.try_into().ok());
+        needs.kafka_client = if own.is_empty() { None } else { own.try_into().ok() };
         needs
     }
 
     /// The extensions that its servers must have. Each is named after the kind of subject that uses it.
-    #[doc(hidden)]
     pub fn server_extensions(&self) -> Vec<&'static str> {
-        let is_used = |name: &&str| BackendName::all().any(|kind| kind.name == *name && kind.covers(self));
-        Extension::ALL.iter().map(|extension| extension.name).filter(is_used).collect()
+        let mut needed = Vec::new();
+        for extension in Extension::ALL {
+            if BackendName::all().any(|kind| kind.name == extension.name && kind.covers(self)) {
+                needed.push(extension.name);
+            }
+        }
+        needed
     }
 }
 
 /// Raises the default of a client's own limit to the longest message.
 pub(super) fn fit_payload_limit(request: &SubjectRequest, profile: &Profile, config: &mut Value) {
     for server in request.backend.server_kinds() {
-        if let Some(limit) = config.get_mut(server.name()).and_then(|it| it.get_mut("max_payload_bytes"))
+        if let Some(settings) = config.get_mut(server.name())
+            && let Some(limit) = settings.get_mut("max_payload_bytes")
             && let Some(usual) = limit.as_u64()
         {
             *limit = usual.max(profile.longest_message() as u64).into();

@@ -2,11 +2,10 @@
 //! wrong key and its line.
 
 use queuebench_queue::QueueError;
-use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{ClientSettings, Configured, SettingsError, SubjectConfig, SubjectRequest};
+use super::{ClientSettings, Configured, SettingsError, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
 /// The subject and profile that the overrides come from, to locate errors.
@@ -78,18 +77,18 @@ impl Source<'_> {
             };
             let setting = serde_json::to_value(setting).map_err(|e| self.refuse_key(&[key], e))?;
             settings.insert(key.clone(), setting);
-            SubjectConfig::deserialize(&*value).map_err(|e| self.cannot_read(key, &e))?;
+            ClientSettings::queue_from_json(value).map_err(|e| self.cannot_read(key, &e))?;
         }
         Ok(())
     }
 
     /// Reads the settings of a queue or of the null subject, and runs the queue's own validation.
     pub(super) fn validate(self, json: Value) -> Result<Configured, SettingsError> {
-        let queue = SubjectConfig::deserialize(&json).map_err(|e| self.refuse(e))?.queue();
-        if let Some(queue) = &queue {
+        let client = ClientSettings::queue_from_json(&json).map_err(|e| self.refuse(e))?;
+        if let ClientSettings::Queue(queue) = &client {
             queue.validate().map_err(|error| self.refuse_setting(error))?;
         }
-        Ok(Configured { client: queue.map_or(ClientSettings::Null, ClientSettings::Queue), json })
+        Ok(Configured { client, json })
     }
 
     /// The profile's client settings, without the keys that the harness reads itself.

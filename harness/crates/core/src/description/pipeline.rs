@@ -54,15 +54,17 @@ impl PipelineConfig {
     /// # Errors
     /// Names the invalid setting and its valid values.
     pub fn validate(&self) -> Result<(), String> {
-        let within = |name, value: u64, most| match value {
-            1.. if value <= most => Ok(()),
-            _ => Err(format!("`{name}` is {value}: a number from 1 to {most}")),
-        };
-        within("processors", self.processors.into(), 64)?;
-        within("workers", self.workers.into(), 1_024)?;
-        within("queue_size", self.queue_size.into(), 100_000_000)?;
-        within("connections", self.connections.into(), 4_096)?;
-        within("timeout_ms", self.timeout_ms, 600_000)?;
+        for (name, value, most) in [
+            ("processors", u64::from(self.processors), 64),
+            ("workers", u64::from(self.workers), 1_024),
+            ("queue_size", u64::from(self.queue_size), 100_000_000),
+            ("connections", u64::from(self.connections), 4_096),
+            ("timeout_ms", self.timeout_ms, 600_000),
+        ] {
+            if !(1..=most).contains(&value) {
+                return Err(format!("`{name}` is {value}: a number from 1 to {most}"));
+            }
+        }
         if self.queue.under_pipeline().is_none() {
             let [others @ .., last] = UNDER_PIPELINE.map(|(queue, _)| queue.name());
             return Err(format!("`queue` is {}: {} or {last}", self.queue, others.join(", ")));

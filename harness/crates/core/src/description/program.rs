@@ -24,17 +24,12 @@ pub(super) const WITHOUT_SERVER: Backend = Backend(Kind::Program(None));
 const SHORTEST_KILLED_WORK: Duration = Duration::from_millis(5);
 
 impl Backend {
-    /// Whether it runs a command that the profile names.
-    pub fn is_program(self) -> bool {
-        matches!(self.0, Kind::Program(_))
-    }
-
     /// Whether it may use a server of which the run knows nothing.
-    #[doc(hidden)]
     pub fn finds_own_server(self) -> bool {
-        self.is_custom() && self.server_kinds().is_empty() && !self.is_embedded()
-            || self == WITHOUT_SERVER
-            || self.traits().is_test_code
+        if self.is_custom() {
+            return self.server_kinds().is_empty() && !self.is_embedded();
+        }
+        self == WITHOUT_SERVER || self.traits().is_test_code
     }
 }
 
@@ -45,52 +40,68 @@ pub(super) fn on_server(settings: &toml::Table) -> Result<Backend, String> {
     if word == "none" {
         return Ok(WITHOUT_SERVER);
     }
-    // A server has the name of its own backend, in any spelling of that.
-    let forked = Server::ALL.into_iter().find(|server| server.fork(&word).is_some());
-    let name = forked.map(Server::name).or_else(|| word.parse().ok().map(Backend::name));
-    let found = Server::ALL.into_iter().find(|server| Some(server.name()) == name);
-    found.map(|server| Backend(Kind::Program(Some(server)))).ok_or_else(|| {
-        let known = Server::ALL.map(Server::name);
-        let hint = did_you_mean(&word, known.iter().copied());
-        format!("{server} is not a server{hint}; want {} or none", known.join(", "))
-    })
+    if let Some(found) = server_called(&word) {
+        return Ok(Backend(Kind::Program(Some(found))));
+    }
+    let known = Server::ALL.map(Server::name);
+    let hint = did_you_mean(&word, known);
+    Err(format!("{server} is not a server{hint}; want {} or none", known.join(", ")))
+}
+
+/// The server that `word` names: by one of its forks, or by any spelling of its backend.
+fn server_called(word: &str) -> Option<Server> {
+    if let Some(forked) = Server::ALL.into_iter().find(|server| server.fork(word).is_some()) {
+        return Some(forked);
+    }
+    let backend: Backend = word.parse().ok()?;
+    Server::ALL.into_iter().find(|server| server.name() == backend.name())
 }
 
 /// Why a program cannot run `profile`; `None` if it can.
 pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
-    let consumer = profile.consumer().cloned().unwrap_or_default();
-    let (workload, work) = (&profile.workload, consumer.work.mean());
-    let has_fault = |kind| profile.timeline().into_iter().any(|fault| fault.is(kind));
-    let class = durability(request);
-    let obstacles = [
-        (workload.topics > 1 || workload.groups > 1, "a program has one topic and one group"),
-        (consumer.fails(), "a program cannot be told to fail a job"),
-        (!consumer.delay.0.is_zero(), "a program cannot be told to delay a job"),
-        (
-            consumer.has_event(EventKind::Slow) || consumer.has_event(EventKind::LongTransaction),
-            "the only consumer events of a program are join and leave",
-        ),
-        (
-            profile.phases.iter().any(|phase| phase.consumers == Consumers::Paused),
-            "a program's workers cannot be paused; they can be \"absent\"",
-        ),
-        (
-            !work.is_zero() && profile.phases.iter().any(|phase| phase.model == Model::Closed),
+    let workload = &profile.workload;
+    if workload.topics > 1 || workload.groups > 1 {
+        return Some("a program has one topic and one group");
+    }
+
+    let consumer = profile.consumer.clone().unwrap_or_default();
+    let work = consumer.work.mean();
+    if consumer.fails() {
+        return Some("a program cannot be told to fail a job");
+    }
+    if !consumer.delay.0.is_zero() {
+        return Some("a program cannot be told to delay a job");
+    }
+    if consumer.has_event(EventKind::Slow) || consumer.has_event(EventKind::LongTransaction) {
+        return Some("the only consumer events of a program are join and leave");
+    }
+    if profile.phases.iter().any(|phase| phase.consumers == Consumers::Paused) {
+        return Some("a program's workers cannot be paused; they can be \"absent\"");
+    }
+    if !work.is_zero() && profile.phases.iter().any(|phase| phase.model == Model::Closed) {
+        return Some(
             "a closed phase leaves more work than a program's workers can finish; give a rate, or no work",
-        ),
-        (has_fault(FaultKind::KillProducer), "a program's producer cannot be killed"),
-        (
-            has_fault(FaultKind::KillConsumer) && work < SHORTEST_KILLED_WORK,
-            "kill-consumer needs at least 5ms of work, to kill a program's worker during a job",
-        ),
-        (
-            !request.overrides.contains_key("durability") && request.durability.is_some_and(|it| it != class),
+        );
+    }
+
+    if profile.has_fault(FaultKind::KillProducer) {
+        return Some("a program's producer cannot be killed");
+    }
+    if profile.has_fault(FaultKind::KillConsumer) && work < SHORTEST_KILLED_WORK {
+        return Some("kill-consumer needs at least 5ms of work, to kill a program's worker during a job");
+    }
+
+    let class = durability(request);
+    if !request.overrides.contains_key("durability") && request.durability.is_some_and(|asked| asked != class)
+    {
+        return Some(
             "queuebench cannot choose a program's durability; state `durability` in the system's table",
-        ),
-        (
-            Deployment::of(request).replicas > 1 && class != Durability::NodeLoss,
+        );
+    }
+    if Deployment::from_request(request).replicas > 1 && class != Durability::NodeLoss {
+        return Some(
             "a program must wait for replicas by itself; if it does, state `durability = \"node-loss\"`",
-        ),
-    ];
-    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        );
+    }
+    None
 }

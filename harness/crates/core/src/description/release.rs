@@ -1,6 +1,6 @@
 //! The release of a subject's server: a version, as in `nats@2.11.3`, or a fork, as in `valkey`.
 
-use queuebench_testcontainers::ServerSetup;
+use queuebench_testcontainers::{Server, ServerSetup};
 use toml::Table;
 
 use super::overrides::Source;
@@ -11,6 +11,7 @@ pub(super) const VERSION: &str = "version";
 /// The key that names a fork. A program names any server with it.
 const SERVER: &str = "server";
 
+/// The fork of the backend's server that `word` names, like Valkey for Redis.
 fn fork_called(backend: Backend, word: &str) -> Option<&'static str> {
     backend.server_kinds().first()?.fork(word)
 }
@@ -19,12 +20,15 @@ fn fork_called(backend: Backend, word: &str) -> Option<&'static str> {
 pub(super) fn is_key(backend: Backend, key: &str) -> bool {
     key == SERVER
         && Backend::ALL.contains(&backend)
-        && backend.server_kinds().iter().any(|it| it.forks().count() > 0)
+        && backend.server_kinds().iter().any(|server| server.forks().count() > 0)
 }
 
 /// The fork that the run starts for the subject. With `at`, it starts none.
-pub(super) fn fork(SubjectRequest { backend, overrides, .. }: &SubjectRequest) -> Option<&'static str> {
-    fork_called(*backend, overrides.get(SERVER)?.as_str()?).filter(|_| !overrides.contains_key("at"))
+pub(super) fn fork(request: &SubjectRequest) -> Option<&'static str> {
+    if request.overrides.contains_key("at") {
+        return None;
+    }
+    fork_called(request.backend, request.text_setting(SERVER)?)
 }
 
 impl BackendName {
@@ -35,10 +39,12 @@ impl BackendName {
     }
 }
 
-/// Tags and release pages write `v2.11.3`.
+/// Drops the `v` of a version like `v2.11.3`, as tags and release pages write it.
 pub(super) fn without_v(version: &str) -> &str {
-    let number = version.strip_prefix(['v', 'V']);
-    number.filter(|number| number.starts_with(|c: char| c.is_ascii_digit())).unwrap_or(version)
+    match version.strip_prefix(['v', 'V']) {
+        Some(number) if number.starts_with(|c: char| c.is_ascii_digit()) => number,
+        _ => version,
+    }
 }
 
 /// Checks the version in a word of `--backends`.
@@ -50,49 +56,68 @@ pub(super) fn check_version(name: &BackendName, version: &str) -> Result<(), Str
         .check_release(name.backend.server_kinds()[0])
 }
 
-/// `is_given` says that the subject's server runs already.
+/// Checks the fork and the version of the subject's server. `is_given` says that this server runs already.
 pub(super) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsError> {
-    let SubjectRequest { name, backend, overrides, .. } = source.request;
-    let (&[server], setup) = (backend.server_kinds(), Deployment::of(source.request).setup) else {
-        return Ok(());
-    };
-    if let Some(value) = overrides.get(SERVER).filter(|_| is_key(*backend, SERVER)) {
-        let known: Vec<_> =
-            [server.name()].into_iter().chain(server.forks()).map(str::to_lowercase).collect();
-        if !value.as_str().is_some_and(|word| known.contains(&word.to_lowercase())) {
-            return Err(source.refuse_key(&[SERVER], format!("want {}", known.join(" or "))));
-        }
-        if let Some(fork) = setup.fork.filter(|_| is_given) {
-            return Err(source.refuse(format!(
-                "it needs {fork}, but a flag or a variable gives the address of a {server}; give it its own, with --at {name}=ADDRESS"
-            )));
+    let request = source.request;
+    let &[server] = request.backend.server_kinds() else { return Ok(()) };
+    if is_key(request.backend, SERVER) && request.overrides.contains_key(SERVER) {
+        check_fork(source, server, is_given)?;
+    }
+    let setup = Deployment::from_request(request).setup;
+    if let Ok(word) = request.name.parse::<BackendName>()
+        && let Some(named) = word.version()
+        && let Some(version) = &setup.version
+    {
+        // `--processors` adds an ending such as `-x2` to the name.
+        let agrees = named == version || named.starts_with(&format!("{version}-"));
+        if !agrees {
+            return Err(
+                source.refuse_key(&[VERSION], format!("is {version}, but the system's name says {named}"))
+            );
         }
     }
-    let word: Option<BackendName> = name.parse().ok();
-    let in_name = word.as_ref().and_then(BackendName::version);
-    let checked = match (in_name, &setup.version) {
-        // `--processors` adds an ending such as `-x2` to the name.
-        (Some(named), Some(version)) if !format!("{named}-").starts_with(&format!("{version}-")) => {
-            Err(format!("is {version}, but the system's name says {named}"))
-        }
-        _ => setup.check_release(server),
-    };
-    checked.map_err(|reason| source.refuse_key(&[VERSION], reason))
+    setup.check_release(server).map_err(|reason| source.refuse_key(&[VERSION], reason))
+}
+
+/// Checks the key `server`, which must name `server` itself or one of its forks.
+fn check_fork(source: Source<'_>, server: Server, is_given: bool) -> Result<(), SettingsError> {
+    let request = source.request;
+    let mut known = vec![server.name().to_lowercase()];
+    known.extend(server.forks().map(str::to_lowercase));
+    let word = request.text_setting(SERVER).unwrap_or_default().to_lowercase();
+    if !known.contains(&word) {
+        return Err(source.refuse_key(&[SERVER], format!("want {}", known.join(" or "))));
+    }
+    if is_given && let Some(fork) = fork(request) {
+        let name = &request.name;
+        return Err(source.refuse(format!(
+            "it needs {fork}, but a flag or a variable gives the address of a {server}; give it its own, with --at {name}=ADDRESS"
+        )));
+    }
+    Ok(())
 }
 
 /// The table of a release that has none of its own: `nats@2.11.3` gets that of `nats`, and `valkey` that of `redis`. So
 /// the clients of compared releases are alike. The keys that chose the other server stay behind.
 pub(super) fn inherited_table(word: &str, profile: &Profile) -> Option<Table> {
     let plain = word.parse::<BackendName>().ok()?.without_version();
-    let original = fork_called(plain.backend, &plain.name).map(|_| plain.backend.name());
-    let parents = Some(plain.name.as_str()).filter(|_| word.contains('@')).into_iter().chain(original);
-    let mut tables = parents.filter_map(|parent| {
-        let table = name::table_of(parent, profile)?;
-        table.get("backend").is_none_or(|it| it.as_str() == Some(parent)).then(|| table.clone())
-    });
-    let mut table = tables.next()?;
-    table.retain(|key, _| !["backend", "at", "image", "program", VERSION, SERVER].contains(&key));
-    Some(table)
+    let mut parents = Vec::new();
+    if word.contains('@') {
+        parents.push(plain.name.as_str());
+    }
+    if fork_called(plain.backend, &plain.name).is_some() {
+        parents.push(plain.backend.name());
+    }
+    for parent in parents {
+        let Some(table) = name::table_of(parent, profile) else { continue };
+        // A table of that name may describe another backend.
+        if table.get("backend").is_none_or(|backend| backend.as_str() == Some(parent)) {
+            let mut inherited = table.clone();
+            inherited.retain(|key, _| !["backend", "at", "image", "program", VERSION, SERVER].contains(&key));
+            return Some(inherited);
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -120,7 +145,7 @@ mod tests {
             ("w", "w = { backend = 'program', command = ['w'], server = 'valkey' }", Some("Valkey"), None),
             ("nats@home", "'nats@home'.backend = 'nats'", None, None),
         ] {
-            let setup = Deployment::of(&subject(name, subjects).unwrap()).setup;
+            let setup = Deployment::from_request(&subject(name, subjects).unwrap()).setup;
             assert_eq!((setup.fork, setup.version.as_deref()), (fork, version), "{name}");
         }
     }

@@ -49,12 +49,14 @@ const NONE: &str = "none";
 /// Each stage has connections of its own, and adds a request to each poll.
 const STAGES_MAX: usize = 16;
 
+/// A key of a service that cannot be as it is, with the rest of a sentence that says why.
+type KeyProblem = (&'static str, String);
+
 const ONLY_FOR_RESULTS: &str = "says which results count, so it needs results to read";
 
 /// The keys of a service's table. All others are those of its broker's client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct ServiceConfig {
     pub server: String,
     pub to: String,
@@ -93,19 +95,20 @@ impl Backend {
     }
 
     /// `None` unless a service can be loaded through this server.
-    #[doc(hidden)]
     pub fn service_on(server: Server) -> Option<Self> {
-        service::terms(server.name()).map(|_| Self(Kind::Service(Some(server))))
+        if service::terms(server.name()).is_some() { Some(Self(Kind::Service(Some(server)))) } else { None }
     }
 
     /// The backend of this name. That of a service also depends on the broker that its settings name.
-    #[doc(hidden)]
     pub fn with_settings(name: &str, settings: &toml::Table) -> Result<Self, String> {
-        name.parse().or_else(|unknown| on_server(settings).filter(|_| name == NAME).ok_or(unknown))
+        // A user's own backend may be called `service`, so the name goes first.
+        match name.parse() {
+            Err(unknown) if name == NAME => on_server(settings).ok_or(unknown),
+            parsed => parsed,
+        }
     }
 
     /// The names of the servers for which [`service_on`](Self::service_on) has one.
-    #[doc(hidden)]
     pub fn brokers_of_services() -> String {
         let brokers = Server::ALL.into_iter().filter(|server| Self::service_on(*server).is_some());
         brokers.map(Server::name).collect::<Vec<_>>().join(", ")
@@ -118,15 +121,18 @@ pub(super) fn on_server(settings: &toml::Table) -> Option<Backend> {
     Backend::service_on(Server::ALL.into_iter().find(|server| server.name() == broker.name())?)
 }
 
+/// The keys of a table that describe the service itself.
 pub(super) fn keys() -> &'static [&'static str] {
     fields::names::<ServiceConfig>().unwrap_or_default()
 }
 
 impl ServiceConfig {
+    /// What its broker calls things, and what its messages can have.
     pub fn terms(&self) -> Terms {
         service::terms(&self.server).expect("validated: the server is a broker of services")
     }
 
+    /// Where the run sends its messages.
     pub(crate) fn destination(&self, has_keys: bool) -> Destination {
         let other_topics = match &self.then[..] {
             [] => OtherTopics::All,
@@ -152,10 +158,13 @@ impl ServiceConfig {
 
     /// The group that reads a stage.
     pub fn group_of<'a>(&'a self, stage: &'a Stage) -> &'a str {
-        let usual = if self.terms().groups_are_queues { Some(&stage.name) } else { self.group.as_ref() };
-        stage.group.as_ref().or(usual).map_or("", String::as_str)
+        if let Some(own) = &stage.group {
+            return own;
+        }
+        if self.terms().groups_are_queues { &stage.name } else { self.group.as_deref().unwrap_or_default() }
     }
 
+    /// Where the run reads the results, if it reads any.
     pub(crate) fn destination_of_results(&self, input: &Destination) -> Option<Destination> {
         Some(Destination {
             name: self.results.clone()?,
@@ -168,6 +177,7 @@ impl ServiceConfig {
         })
     }
 
+    /// Whether the messages that the run sends would arrive where it reads the results.
     fn reads_own_messages(&self, messages: Option<&MessageOutline>) -> bool {
         let Some(results) = &self.results else { return false };
         let Some(pattern) = &self.results_key else { return service::matches(results, &self.to) };
@@ -175,9 +185,41 @@ impl ServiceConfig {
         *results == self.to && service::matches(pattern, &String::from_utf8_lossy(&key))
     }
 
-    /// The first name that has a placeholder, which nothing would fill.
-    fn unfilled_name(&self) -> Option<(&'static str, String)> {
-        let names = [
+    /// The first key that cannot be as it is, and why.
+    pub fn problem(&self, profile: &Profile) -> Option<KeyProblem> {
+        self.check(profile).err()
+    }
+
+    fn check(&self, profile: &Profile) -> Result<(), KeyProblem> {
+        // The check of the profile's files reports one that cannot be read.
+        let messages = profile.message_outline().ok().flatten();
+        let messages = messages.as_deref();
+        self.check_placeholders()?;
+        self.check_stages_and_dead_letters()?;
+        if let Some(header) = self.terms().id_header
+            && let Some(reason) = profile.repeated_id(header, false)
+        {
+            return refuse("to", reason);
+        }
+        self.check_names()?;
+        self.check_results(messages)?;
+        let sends_keys = profile.workload.has_keys() || messages.is_some_and(MessageOutline::has_keys);
+        self.check_against_broker(sends_keys)?;
+
+        let deadline = profile.drain_deadline;
+        let outlasts_trial = self.results.is_some() && self.timeout >= deadline;
+        if self.timeout.0 < Duration::from_secs(1) || outlasts_trial {
+            return refuse(
+                "timeout",
+                format!("must be at least 1s, and below the drain deadline of {deadline}"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Refuses a placeholder in a name, where nothing would fill it.
+    fn check_placeholders(&self) -> Result<(), KeyProblem> {
+        let mut names = vec![
             ("to", Some(&self.to)),
             ("results", self.results.as_ref()),
             ("group", self.group.as_ref()),
@@ -185,136 +227,141 @@ impl ServiceConfig {
             ("field", self.field.as_ref()),
             ("dead_letters", self.dead_letters.as_ref()),
         ];
-        let stages = self.stages().map(|stage| ("then", Some(&stage.name)));
-        let (key, placeholder) =
-            names.into_iter().chain(stages).find_map(|(key, name)| Some((key, placeholder_in(name?)?)))?;
-        let places = if self.terms().has_keys { "--key, --header" } else { "--header" };
-        Some((
-            key,
-            format!(
-                "is the same for all messages, so it cannot have {placeholder}; that goes into {places} or the body"
-            ),
-        ))
+        for stage in self.stages() {
+            names.push(("then", Some(&stage.name)));
+        }
+        for (key, name) in names {
+            if let Some(name) = name
+                && let Some(placeholder) = placeholder_in(name)
+            {
+                let places = if self.terms().has_keys { "--key, --header" } else { "--header" };
+                return refuse(
+                    key,
+                    format!(
+                        "is the same for all messages, so it cannot have {placeholder}; that goes into {places} or the body"
+                    ),
+                );
+            }
+        }
+        Ok(())
     }
 
-    fn problem_of_way(&self) -> Option<(&'static str, String)> {
+    fn check_stages_and_dead_letters(&self) -> Result<(), KeyProblem> {
         let stages = self.stages().count();
-        let dead_letters = self.dead_letters();
-        let is_dead_end = |name: &String| dead_letters.is_some_and(|pattern| service::matches(pattern, name));
-        let rules = [
-            (
-                stages > 0 && self.group.is_none(),
-                "then",
-                "follows the messages that a group has passed, so it needs a group",
-            ),
-            (stages > 0 && stages < self.then.len(), "then", "cannot be `none` beside a stage"),
-            (dead_letters == Some(""), "dead_letters", "must be a name, or `none`"),
-            (
-                is_dead_end(&self.to),
-                "dead_letters",
-                "covers where the messages go, so each would count as failed",
-            ),
-            (
-                self.results.iter().chain(self.stages().map(|stage| &stage.name)).any(is_dead_end),
+        if stages > STAGES_MAX {
+            return refuse("then", format!("can name at most {STAGES_MAX} stages"));
+        }
+        if stages > 0 && self.group.is_none() {
+            return refuse("then", "follows the messages that a group has passed, so it needs a group");
+        }
+        if stages > 0 && self.then.contains(&Then::Nothing) {
+            return refuse("then", "cannot be `none` beside a stage");
+        }
+
+        let Some(pattern) = self.dead_letters() else { return Ok(()) };
+        if pattern.is_empty() {
+            return refuse("dead_letters", "must be a name, or `none`");
+        }
+        if service::matches(pattern, &self.to) {
+            return refuse("dead_letters", "covers where the messages go, so each would count as failed");
+        }
+        let covers_results = self.results.as_ref().is_some_and(|results| service::matches(pattern, results));
+        if covers_results || self.stages().any(|stage| service::matches(pattern, &stage.name)) {
+            return refuse(
                 "dead_letters",
                 "covers the results or a stage, so each message there would count as failed",
-            ),
-        ];
-        if stages > STAGES_MAX {
-            return Some(("then", format!("can name at most {STAGES_MAX} stages")));
+            );
         }
-        rules.into_iter().find_map(|(is_broken, key, reason)| is_broken.then(|| (key, reason.to_owned())))
+        Ok(())
     }
 
-    /// The first key that cannot be as it is, and why.
-    pub fn problem(&self, profile: &Profile) -> Option<(&'static str, String)> {
-        // The check of the profile's files reports one that cannot be read.
-        let messages = profile.message_outline().ok().flatten();
-        let messages = messages.as_deref();
-        let Self { server, group, results, id_place, timeout, .. } = self;
-        let terms = self.terms();
-        let has_keys = profile.workload.has_keys() || messages.is_some_and(MessageOutline::has_keys);
-        let is_empty = |name: &Option<String>| name.as_deref() == Some("");
-        let deadline = profile.drain_deadline;
-        if let Some(problem) = self.unfilled_name().or_else(|| self.problem_of_way()) {
-            return Some(problem);
+    /// Checks that the table names where to send, and a way to see what the service does.
+    fn check_names(&self) -> Result<(), KeyProblem> {
+        if self.to.is_empty() {
+            return refuse(
+                "to",
+                format!("must name the {} that the service reads", self.terms().destination),
+            );
         }
-        if let Some(reason) = terms.id_header.and_then(|header| profile.repeated_id(header, false)) {
-            return Some(("to", reason));
-        }
-        let rules = [
-            (self.to.is_empty(), "to", format!("must name the {} that the service reads", terms.destination)),
-            (
-                group.is_none() && results.is_none(),
+        if self.group.is_none() && self.results.is_none() {
+            return refuse(
                 "group",
-                "must be given unless results are read, or nothing shows what the service does".to_owned(),
-            ),
-            (is_empty(group), "group", "must be a name".to_owned()),
-            (is_empty(results), "results", "must be a name".to_owned()),
-            (is_empty(&self.field), "field", "must be a name".to_owned()),
-            (
-                self.reads_own_messages(messages),
-                if self.results_key.is_some() { "results_key" } else { "results" },
-                "covers where the messages go, so each would pass for its own result".to_owned(),
-            ),
-            (
-                results.is_some() != id_place.is_some(),
-                "match",
-                "is for results, which need it: it says where each has the {{id}}, like `body.order_id`"
-                    .to_owned(),
-            ),
-            (
-                results.is_some() && messages.is_some_and(|messages| !messages.has_ids()),
-                "match",
-                "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header"
-                    .to_owned(),
-            ),
-            (results.is_none() && !self.expect.is_empty(), "expect", ONLY_FOR_RESULTS.to_owned()),
-            (
-                results.is_none() && self.results_per_message.is_some(),
-                "results_per_message",
-                ONLY_FOR_RESULTS.to_owned(),
-            ),
-            (
-                !terms.has_keys && self.expect.iter().any(|one| one.place == IdPlace::Key),
-                "expect",
-                format!("cannot name `key`, since a message of {server} has none"),
-            ),
-            (
-                *id_place == Some(IdPlace::Key) && !terms.has_keys,
-                "match",
-                format!("cannot be `key`, since a message of {server} has none"),
-            ),
-            (
-                has_keys && !terms.has_keys,
-                "server",
-                format!("names {server}, whose messages have no key; send it as a header"),
-            ),
-            (
-                self.field.is_some() && !terms.has_fields,
-                "field",
-                format!("has no effect: a message of {server} has no fields"),
-            ),
-            (
-                self.results_key.is_some() && (!terms.routes_results || results.is_none()),
-                "results_key",
-                "is only for results from an exchange".to_owned(),
-            ),
-            (
-                timeout.0 < Duration::from_secs(1) || results.is_some() && timeout.0 >= deadline.0,
-                "timeout",
-                format!("must be at least 1s, and below the drain deadline of {deadline}"),
-            ),
-        ];
-        rules.into_iter().find_map(|(is_broken, key, reason)| is_broken.then_some((key, reason)))
+                "must be given unless results are read, or nothing shows what the service does",
+            );
+        }
+        for (key, name) in [("group", &self.group), ("results", &self.results), ("field", &self.field)] {
+            if name.as_deref() == Some("") {
+                return refuse(key, "must be a name");
+            }
+        }
+        Ok(())
     }
+
+    /// Checks the keys that say where the results are, and which of them count.
+    fn check_results(&self, messages: Option<&MessageOutline>) -> Result<(), KeyProblem> {
+        if self.reads_own_messages(messages) {
+            let key = if self.results_key.is_some() { "results_key" } else { "results" };
+            return refuse(key, "covers where the messages go, so each would pass for its own result");
+        }
+        let reads_results = self.results.is_some();
+        if reads_results != self.id_place.is_some() {
+            return refuse(
+                "match",
+                "is for results, which need it: it says where each has the {{id}}, like `body.order_id`",
+            );
+        }
+        if reads_results && messages.is_some_and(|messages| !messages.has_ids()) {
+            return refuse(
+                "match",
+                "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header",
+            );
+        }
+        if !reads_results && !self.expect.is_empty() {
+            return refuse("expect", ONLY_FOR_RESULTS);
+        }
+        if !reads_results && self.results_per_message.is_some() {
+            return refuse("results_per_message", ONLY_FOR_RESULTS);
+        }
+        Ok(())
+    }
+
+    /// Refuses keys, fields and routing where the broker has none. `sends_keys` says that the load's messages have keys.
+    fn check_against_broker(&self, sends_keys: bool) -> Result<(), KeyProblem> {
+        let server = &self.server;
+        let terms = self.terms();
+        if !terms.has_keys {
+            if self.expect.iter().any(|expectation| expectation.place == IdPlace::Key) {
+                return refuse("expect", format!("cannot name `key`, since a message of {server} has none"));
+            }
+            if self.id_place == Some(IdPlace::Key) {
+                return refuse("match", format!("cannot be `key`, since a message of {server} has none"));
+            }
+            if sends_keys {
+                return refuse(
+                    "server",
+                    format!("names {server}, whose messages have no key; send it as a header"),
+                );
+            }
+        }
+        if self.field.is_some() && !terms.has_fields {
+            return refuse("field", format!("has no effect: a message of {server} has no fields"));
+        }
+        let reads_from_exchange = terms.routes_results && self.results.is_some();
+        if self.results_key.is_some() && !reads_from_exchange {
+            return refuse("results_key", "is only for results from an exchange");
+        }
+        Ok(())
+    }
+}
+
+fn refuse(key: &'static str, reason: impl Into<String>) -> Result<(), KeyProblem> {
+    Err((key, reason.into()))
 }
 
 impl SubjectRequest {
     /// The keys of its table that describe the service; `None` unless it is one, and they can be read.
-    #[doc(hidden)]
     pub fn service(&self) -> Option<ServiceConfig> {
-        let server = self.backend.server_kinds().first().filter(|_| self.backend.is_service())?;
+        let Kind::Service(Some(server)) = self.backend.0 else { return None };
         let mut own = self.overrides.clone();
         own.retain(|key, _| keys().contains(&key));
         Some(ServiceConfig { server: server.name().to_owned(), ..own.try_into().ok()? })
@@ -329,48 +376,73 @@ impl SubjectRequest {
     }
 }
 
-/// Why a subject cannot run `profile`, where one of the two is for services.
+/// Why a subject cannot run `profile`; `None` if it can. At least one of the two must be for services.
 pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
-    if !request.backend.is_service() {
-        return profile.message().map(|_| "`workload.message` is for a system with `backend = \"service\"`");
-    }
     let workload = &profile.workload;
-    let obstacles = [
-        (
-            profile.message().is_none(),
-            "a service needs its own messages: give `workload.message` in place of `payload`",
-        ),
-        (
-            profile.shards > 1 && request.backend.server_kinds().iter().any(|it| it.name() == "rabbitmq"),
+    if !request.backend.is_service() {
+        return Some("`workload.message` is for a system with `backend = \"service\"`");
+    }
+    if workload.message.is_none() {
+        return Some("a service needs its own messages: give `workload.message` in place of `payload`");
+    }
+    if profile.shards > 1 && request.backend.server_kinds().iter().any(|server| server.name() == "rabbitmq") {
+        return Some(
             "RabbitMQ does not tell where a message is in its queue, so one shard must send them all; raise `producers`",
-        ),
-        (workload.topics > 1 || workload.groups > 1, "a service has one destination and one group"),
-        (
-            workload.consumers > 1
-                || profile.consumer().is_some()
-                || profile.phases.iter().any(|phase| phase.consumers != Consumers::Running),
-            "a service has its own consumers, which the run does not control",
-        ),
-        (profile.has_faults(), "the run breaks neither a service nor its broker"),
-        (
-            profile.phases.iter().any(|phase| phase.model == Model::Closed),
+        );
+    }
+    if workload.topics > 1 || workload.groups > 1 {
+        return Some("a service has one destination and one group");
+    }
+    let stops_consumers = profile.phases.iter().any(|phase| phase.consumers != Consumers::Running);
+    if workload.consumers > 1 || profile.consumer.is_some() || stops_consumers {
+        return Some("a service has its own consumers, which the run does not control");
+    }
+    if profile.has_faults() {
+        return Some("the run breaks neither a service nor its broker");
+    }
+    if profile.phases.iter().any(|phase| phase.model == Model::Closed) {
+        return Some(
             "a closed phase would send as fast as the broker takes messages; give each phase a rate",
-        ),
-    ];
-    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        );
+    }
+    None
 }
 
+/// The settings of a service: its own keys, and those of a client of its broker.
 pub(super) fn configure(
     source: Source<'_>,
     endpoints: &Endpoints<'_>,
     name: &str,
 ) -> Result<Configured, SettingsError> {
-    let Source { request, profile, .. } = source;
-    let setup_keys = Deployment::SETUP_KEYS.iter();
-    if let Some(key) =
-        NOT_FOR_GUESTS.iter().chain(setup_keys).find(|key| request.overrides.contains_key(**key))
-    {
-        return Err(source.refuse_key(&[key], "has no effect: the run takes a service's broker as it is"));
+    check_leaves_broker_alone(source)?;
+    let broker = source.request.broker_of_service();
+    let config = read_own_keys(source, broker.backend.name())?;
+    if let Some((key, reason)) = config.problem(source.profile) {
+        return Err(source.refuse_key(&[key], reason));
+    }
+
+    let of_broker =
+        configure_from(Source { request: &broker, ..source }, endpoints, name).map_err(|error| {
+            // The client's error lists only its own keys, and not those of a service.
+            match misspelt_key(&broker.overrides) {
+                Some((wrong, meant)) => {
+                    source.refuse_key(&[wrong], format!("is unknown (did you mean `{meant}`?)"))
+                }
+                None => error,
+            }
+        })?;
+    let queue: QueueConfig = of_broker.client.into_queue().ok_or_else(|| source.refuse("has no broker"))?;
+    let json: Value = json!({ NAME: config, BROKER: of_broker.json });
+    Ok(Configured { client: ClientSettings::Service { config: Box::new(config), queue }, json })
+}
+
+/// Refuses the settings that would choose or change the service's broker.
+fn check_leaves_broker_alone(source: Source<'_>) -> Result<(), SettingsError> {
+    let request = source.request;
+    for key in NOT_FOR_GUESTS.into_iter().chain(Deployment::SETUP_KEYS) {
+        if request.overrides.contains_key(key) {
+            return Err(source.refuse_key(&[key], "has no effect: the run takes a service's broker as it is"));
+        }
     }
     if request.durability.is_some() {
         return Err(source.refuse("--durability has no effect: the run takes a service's broker as it is"));
@@ -378,28 +450,30 @@ pub(super) fn configure(
     if on_server(&request.overrides) != Some(request.backend) {
         return Err(source.refuse_key(&["server"], "cannot be swept; write a system for each server"));
     }
-    let broker = request.broker_of_service();
-    let mut table = json!({ "server": broker.backend.name(), "to": "" });
-    for (key, value) in
-        request.overrides.iter().filter(|(key, _)| keys().contains(&key.as_str()) && *key != "server")
-    {
-        table[key] = json!(value);
-        ServiceConfig::deserialize(&table).map_err(|error| source.cannot_read(key, &error))?;
+    Ok(())
+}
+
+/// Reads the keys that describe the service. They are added one at a time, so that an error names the wrong one.
+fn read_own_keys(source: Source<'_>, server: &str) -> Result<ServiceConfig, SettingsError> {
+    let mut table = json!({ "server": server, "to": "" });
+    for (key, value) in &source.request.overrides {
+        if key != "server" && keys().contains(&key.as_str()) {
+            table[key] = json!(value);
+            ServiceConfig::deserialize(&table).map_err(|error| source.cannot_read(key, &error))?;
+        }
     }
-    let config = ServiceConfig::deserialize(&table).map_err(|error| source.refuse(error))?;
-    if let Some((key, reason)) = config.problem(profile) {
-        return Err(source.refuse_key(&[key], reason));
+    ServiceConfig::deserialize(&table).map_err(|error| source.refuse(error))
+}
+
+/// The first key of `settings` that is one slip away from a key of a service, with that key.
+fn misspelt_key(settings: &toml::Table) -> Option<(&str, &'static str)> {
+    for written in settings.keys() {
+        for &own in keys() {
+            // Too many words are one slip away from `to`.
+            if own.len() > 2 && strsim::osa_distance(written, own) == 1 {
+                return Some((written.as_str(), own));
+            }
+        }
     }
-    let client = configure_from(Source { request: &broker, ..source }, endpoints, name).map_err(|error| {
-        // The client's error lists only its own keys.
-        let slip = broker.overrides.keys().find_map(|key| {
-            Some((key, keys().iter().find(|own| own.len() > 2 && strsim::osa_distance(key, own) == 1)?))
-        });
-        slip.map_or(error, |(key, own)| {
-            source.refuse_key(&[key], format!("is unknown (did you mean `{own}`?)"))
-        })
-    })?;
-    let queue: QueueConfig = client.client.into_queue().ok_or_else(|| source.refuse("has no broker"))?;
-    let json: Value = json!({ NAME: config, BROKER: client.json });
-    Ok(Configured { client: ClientSettings::Service { config: Box::new(config), queue }, json })
+    None
 }

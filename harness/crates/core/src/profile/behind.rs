@@ -17,12 +17,6 @@ pub(crate) struct BehindWatch {
     acknowledged: u64,
 }
 
-impl Profile {
-    pub fn set_stop_when_behind(&mut self, stops: bool) {
-        self.stop_when_behind = stops;
-    }
-}
-
 impl BehindWatch {
     pub(crate) fn new(profile: &Profile) -> Self {
         Self { is_on: profile.stop_when_behind, usual_late_ns: None, acknowledged: 0 }

@@ -107,16 +107,6 @@ impl Consumer {
 }
 
 impl Profile {
-    /// The table `[consumer]`. Without it, consumers acknowledge each message at once.
-    pub fn consumer(&self) -> Option<&Consumer> {
-        self.consumer.as_ref()
-    }
-
-    /// Replaces the table `[consumer]`. [`check`](Self::check) validates the result.
-    pub fn set_consumer(&mut self, consumer: Option<Consumer>) {
-        self.consumer = consumer;
-    }
-
     /// Leaves `consumer.work` to a user's function, which `may_fail` a job for good.
     pub fn use_handler(&mut self, may_fail: bool) {
         let consumer = self.consumer.get_or_insert_default();

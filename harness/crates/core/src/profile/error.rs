@@ -30,15 +30,19 @@ impl ProfileError {
         Self { origin: origin.to_owned(), line: None, message: message.into() }
     }
 
-    pub(super) fn of_toml(origin: &str, text: &str, error: &toml::de::Error) -> Self {
+    /// An error of the TOML parser in `text`, with a hint on how to mend it where there is one.
+    pub(super) fn from_toml(origin: &str, text: &str, error: &toml::de::Error) -> Self {
         let line = error.span().map(|span| line_of(text, span.start));
         let mut message = with_suggestion(error.message().trim().replace('\n', "; "));
-        let written = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
-        message.extend(hidden_cause(written, &message).or_else(|| what_to_add(&message)));
+        let text_of_line = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
+        if let Some(hint) = hidden_cause(text_of_line, &message).or_else(|| what_to_add(&message)) {
+            message.push_str(hint);
+        }
         Self { origin: origin.to_owned(), line, message }
     }
 
-    pub(super) fn of_problem(origin: &str, text: &str, problem: &Problem) -> Self {
+    /// A broken rule, at the line of its key in `text`.
+    pub(super) fn from_problem(origin: &str, text: &str, problem: &Problem) -> Self {
         Self {
             origin: origin.to_owned(),
             line: locate(text, &problem.path),
@@ -65,12 +69,21 @@ impl ProfileError {
 pub(crate) struct Source {
     origin: String,
     text: Arc<str>,
-    /// The cached trace, with its source and whether timestamps were required.
-    pub(super) trace: Arc<OnceLock<(TraceSource, bool, Arc<Recording>)>>,
+    /// The trace, once it has been read. Clones of the profile share it.
+    pub(super) trace: Arc<OnceLock<CachedTrace>>,
     /// The cached outline of a service's messages, with their source.
     pub(super) messages: Arc<OnceLock<(MessageSource, Arc<MessageOutline>)>>,
     /// The longest message, kept when the cached trace is dropped.
     pub(super) longest: Option<crate::units::Size>,
+}
+
+/// A trace in memory, and how it was read.
+#[derive(Debug)]
+pub(super) struct CachedTrace {
+    pub(super) source: TraceSource,
+    /// Whether each record had to have a timestamp.
+    pub(super) needs_times: bool,
+    pub(super) recording: Arc<Recording>,
 }
 
 impl PartialEq for Source {
@@ -94,14 +107,15 @@ impl Source {
 
     /// Whether this is a built-in profile, and not a user's copy of one.
     pub(crate) fn is_built_in(&self) -> bool {
-        self.origin.strip_prefix("profile ").and_then(super::builtin::text) == Some(&*self.text)
+        let Some(name) = self.origin.strip_prefix("profile ") else { return false };
+        super::builtin::text(name) == Some(&*self.text)
     }
 
     /// Whether the text sets `key` in `table` explicitly.
     pub(super) fn has(&self, table: &str, key: &str) -> bool {
-        let parsed = toml::de::DeTable::parse(&self.text).ok();
-        let table = parsed.as_ref().and_then(|parsed| parsed.get_ref().get(table)?.get_ref().as_table());
-        table.is_some_and(|table| table.contains_key(key))
+        let Ok(document) = toml::de::DeTable::parse(&self.text) else { return false };
+        let Some(value) = document.get_ref().get(table) else { return false };
+        value.get_ref().as_table().is_some_and(|table| table.contains_key(key))
     }
 
     /// The same for a key outside all tables.
@@ -119,10 +133,12 @@ impl Source {
     }
 }
 
+/// The line, from 1, that has the byte at `offset`.
 fn line_of(text: &str, offset: usize) -> usize {
-    text.as_bytes()[..offset.min(text.len())].iter().filter(|&&b| b == b'\n').count() + 1
+    text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1
 }
 
+/// A path as errors show it, like `phase[1].rate`.
 fn dotted(path: &[Step]) -> String {
     let mut out = String::new();
     for step in path {
@@ -141,14 +157,15 @@ fn dotted(path: &[Step]) -> String {
 
 /// The line of the value at `path`, or of its nearest ancestor that is in the text.
 fn locate(text: &str, path: &[Step]) -> Option<usize> {
-    let table = toml::de::DeTable::parse(text).ok()?;
+    let document = toml::de::DeTable::parse(text).ok()?;
     let mut offset = None;
+    // `None` stands for the document itself.
     let mut value: Option<&toml::de::DeValue<'_>> = None;
     for step in path {
         let next = match (step, value) {
-            (Step::Key(key), None) => table.get_ref().get(key.as_str()),
-            (Step::Key(key), Some(value)) => value.as_table().and_then(|t| t.get(key.as_str())),
-            (Step::Index(index), Some(value)) => value.as_array().and_then(|a| a.get(*index)),
+            (Step::Key(key), None) => document.get_ref().get(key.as_str()),
+            (Step::Key(key), Some(value)) => value.as_table().and_then(|table| table.get(key.as_str())),
+            (Step::Index(index), Some(value)) => value.as_array().and_then(|array| array.get(*index)),
             (Step::Index(_), None) => None,
         };
         let Some(next) = next else { break };
@@ -160,19 +177,28 @@ fn locate(text: &str, path: &[Step]) -> Option<usize> {
 
 /// A hint where the parser's `message` does not show what is wrong with a line, as in text that was pasted.
 fn hidden_cause(line: &str, message: &str) -> Option<&'static str> {
-    let quoted = message.split_once(": string \"").and_then(|(_, rest)| rest.split('"').next());
     if line.contains(['\u{a0}', '\u{202f}']) {
         Some(" (this line has a no-break space: type a plain one)")
     } else if line.trim_start().starts_with("```") {
         Some(" (remove the Markdown fence)")
+    } else if refuses_quoted_number(message) {
+        Some(" (write a number without quotes)")
     } else {
-        quoted?.parse::<f64>().is_ok().then_some(" (write a number without quotes)")
+        None
     }
+}
+
+/// Whether serde's message is like `invalid type: string "2", expected u16`. Its errors have no other form than their text.
+fn refuses_quoted_number(message: &str) -> bool {
+    let Some((_, after_quote)) = message.split_once(": string \"") else { return false };
+    let string = after_quote.split('"').next().unwrap_or_default();
+    string.parse::<f64>().is_ok()
 }
 
 /// An example of the key that a profile lacks.
 fn what_to_add(message: &str) -> Option<&'static str> {
-    Some(match message.strip_prefix("missing field `")?.strip_suffix('`')? {
+    let missing_key = message.strip_prefix("missing field `")?.strip_suffix('`')?;
+    Some(match missing_key {
         "name" => " (add a line such as `name = \"orders\"`)",
         "workload" => " (add the table `[workload]`, with a line such as `payload = \"256B\"`)",
         "payload" => " (add a line such as `payload = \"256B\"`)",
@@ -192,13 +218,18 @@ pub(crate) fn with_suggestion(message: String) -> String {
     message + &suggestion
 }
 
-/// For an unknown key or word, the expected one that was probably meant.
+/// For a message like "unknown field `rtae`, expected `rate` or `name`", a hint at the word that was probably meant.
 fn suggestion(message: &str) -> Option<String> {
     let (found, expected) = message.split_once("expected")?;
     if !found.contains("unknown") {
         return None;
     }
-    Some(did_you_mean(found.split('`').nth(1)?, expected.split('`').skip(1).step_by(2)))
+    let wrong = words_in_backticks(found).next()?;
+    Some(did_you_mean(wrong, words_in_backticks(expected)))
+}
+
+fn words_in_backticks(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
 }
 
 /// A "did you mean" hint for the `known` word closest to `wrong`. Empty if none is close.
@@ -208,5 +239,8 @@ pub(crate) fn did_you_mean<'a>(wrong: &str, known: impl IntoIterator<Item = &'a 
         .map(|right| (strsim::levenshtein(wrong, right), right))
         .filter(|&(distance, right)| distance <= right.len().div_ceil(2))
         .min();
-    nearest.map(|(_, right)| format!(" (did you mean `{right}`?)")).unwrap_or_default()
+    match nearest {
+        Some((_distance, right)) => format!(" (did you mean `{right}`?)"),
+        None => String::new(),
+    }
 }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::error::CachedTrace;
 use super::validate::MAX_PRODUCER_KEYS;
 use super::{Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
 use crate::clock;
@@ -80,11 +81,11 @@ impl Profile {
     ) -> Result<Option<Arc<Recording>>, ProfileError> {
         let Some(source) = &self.workload.trace else { return Ok(None) };
         let needs_times = self.phases.iter().any(|phase| matches!(phase.rate, Some(RateShape::Trace(_))));
-        if let Some((cached_source, cached_needs_times, recording)) = self.source.trace.get()
-            && cached_source == source
-            && *cached_needs_times == needs_times
+        if let Some(cached) = self.source.trace.get()
+            && cached.source == *source
+            && cached.needs_times == needs_times
         {
-            return Ok(Some(Arc::clone(recording)));
+            return Ok(Some(Arc::clone(&cached.recording)));
         }
 
         let recording = Arc::new(Recording::read(source, needs_times, say)?);
@@ -96,7 +97,11 @@ impl Profile {
             ));
         }
         // If the cache has another trace already, it keeps that one.
-        let _ = self.source.trace.set((source.clone(), needs_times, Arc::clone(&recording)));
+        let _ = self.source.trace.set(CachedTrace {
+            source: source.clone(),
+            needs_times,
+            recording: Arc::clone(&recording),
+        });
         Ok(Some(recording))
     }
 

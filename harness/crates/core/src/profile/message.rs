@@ -231,11 +231,6 @@ pub(crate) fn first_id(trial_id: u64) -> u64 {
 }
 
 impl Profile {
-    /// The key `workload.message`. Only a profile for services has it.
-    pub fn message(&self) -> Option<&MessageSource> {
-        self.workload.message.as_ref()
-    }
-
     /// Reads the messages of `source`, which is the profile's own. It keeps their outline, for all copies of the profile.
     pub(crate) fn read_messages(&self, source: &MessageSource) -> Result<MessageSet, ProfileError> {
         let messages = source.read()?;

@@ -4,26 +4,21 @@ use queuebench_queue::client::Client;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::open::Opening;
-use super::{PassResult, QueueTrial};
+use super::open::{Opening, Topics};
 use crate::added_backends;
 use crate::description::custom::Custom;
 
 /// A custom backend's entry points, monomorphized for its types.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct CustomBackend {
     description: Custom,
-    pub(super) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
+    pub(super) open: fn(&Value, Opening<'_>) -> anyhow::Result<Topics>,
 }
 
 impl CustomBackend {
     /// The entry points of `C`.
-    pub fn of<C: Client>() -> Self {
-        Self {
-            description: Custom::of::<C>(),
-            run: |settings, opening| Ok(C::choose(&C::Config::deserialize(settings)?, opening)?),
-        }
+    pub fn for_client<C: Client>() -> Self {
+        Self { description: Custom::for_client::<C>(), open: open_with_client::<C> }
     }
 
     /// Adds the backend to the list. Fails if its name is taken or its server is unknown.
@@ -36,4 +31,9 @@ impl CustomBackend {
     pub(super) fn find(name: &str) -> Option<Self> {
         added_backends::entries::<Self>().into_iter().find(|added| added.description.name == name)
     }
+}
+
+fn open_with_client<C: Client>(settings: &Value, opening: Opening<'_>) -> anyhow::Result<Topics> {
+    let config = C::Config::deserialize(settings)?;
+    Ok(C::choose(&config, opening)?)
 }

@@ -39,7 +39,7 @@ pub(super) fn check_headers(
     backend: &'static str,
     profile: &Profile,
 ) -> Result<(), QueueError> {
-    if profile.stamp().is_in_body() || trial.delivery.received > 0 || trial.delivery.stray == 0 {
+    if profile.workload.stamp.is_in_body() || trial.delivery.received > 0 || trial.delivery.stray == 0 {
         return Ok(());
     }
     let reason = format!(
@@ -52,29 +52,34 @@ pub(super) fn check_headers(
 /// Notes a trial in which the user's code mostly failed or stayed broken, and tells a handler's test of lost jobs.
 pub(super) fn add_facts(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: &TrialConfig) {
     let TrialConfig { profile, user_code: code, .. } = spec;
-    if let Some((handler, messages)) = code.handler.as_ref().zip(code.messages.as_ref()) {
+    if let Some(handler) = &code.handler
+        && let Some(messages) = &code.messages
+    {
         handler.note_undelivered(messages.undelivered(&outcome.ledger));
     }
-    let trial = &mut outcome.trial;
+    let mut cause = None;
     let is_users_client = custom::find(loaded[0].backend()).is_some();
-    let mut cause = only_dead_letters(trial, code);
     if is_users_client && !profile.has_faults() {
         let errors = loaded.iter().map(|topic| topic.client_errors()).sum();
-        cause = failing_client(trial, &errors)
-            .or_else(|| broken_client(&outcome.ledger, trial, &errors))
-            .or(cause);
+        cause = client_mostly_failed(&outcome.trial, &errors)
+            .or_else(|| client_stayed_broken(&outcome.ledger, &outcome.trial, &errors));
     }
-    if let Some(cause) = cause.filter(|_| trial.outcome() == Outcome::Kept) {
+    let trial = &mut outcome.trial;
+    let Some(cause) = cause.or_else(|| handler_finished_nothing(trial, code)) else { return };
+    if trial.outcome() == Outcome::Kept {
         // A merge of shards judges the trial again, and keeps only the doubt.
         trial.doubt = Some(Doubt::Unsettled(cause.clone()));
         trial.add_fact(Fact::Unproven(cause));
     }
 }
 
-fn failing_client(trial: &Trial, errors: &ClientErrors) -> Option<String> {
+/// Says so if more than half of the sends, or of the consumers' acknowledgements, failed.
+fn client_mostly_failed(trial: &Trial, errors: &ClientErrors) -> Option<String> {
     let counts = &trial.delivery;
     let failed_sends = counts.unknown + counts.rejected;
-    if let Some(error) = errors.most_frequent().filter(|_| failed_sends > counts.acknowledged) {
+    if failed_sends > counts.acknowledged
+        && let Some(error) = errors.most_frequent()
+    {
         return Some(format!(
             "its client failed to send {failed_sends} of {} messages: {error}",
             counts.attempted
@@ -82,33 +87,53 @@ fn failing_client(trial: &Trial, errors: &ClientErrors) -> Option<String> {
     }
     let (failed_acks, error) = errors.failed_acks()?;
     let deliveries = counts.received + counts.duplicated;
-    (failed_acks * 2 > deliveries)
-        .then(|| format!("`Driver::ack` failed for {failed_acks} of {deliveries} messages: {error}"))
+    if failed_acks * 2 > deliveries {
+        return Some(format!("`Driver::ack` failed for {failed_acks} of {deliveries} messages: {error}"));
+    }
+    None
 }
 
-fn broken_client(ledger: &Ledger, trial: &Trial, errors: &ClientErrors) -> Option<String> {
-    let is_lasting =
-        |failures: u64, calls: u64| failures >= FINAL_FAILURES_MIN.max(calls / FINAL_FAILURES_PART);
+/// Says so if the last sends of a producer, or the last acknowledgements, all failed.
+fn client_stayed_broken(ledger: &Ledger, trial: &Trial, errors: &ClientErrors) -> Option<String> {
     for sent in ledger.producers.values() {
         let newest_first = (0..sent.attempted()).rev();
         let failures =
             newest_first.take_while(|sequence| !sent.acknowledged().contains(*sequence)).count() as u64;
         // A server's rejections are no errors of the client.
-        if is_lasting(failures.min(errors.count()), sent.attempted()) {
+        let failures_of_client = failures.min(errors.count());
+        if has_not_recovered(failures_of_client, sent.attempted()) {
             let error = errors.most_frequent()?;
             return Some(format!("its client failed to send the last {failures} messages: {error}"));
         }
     }
-    let (failures, (_, error)) = (errors.failed_acks_in_a_row(), errors.failed_acks()?);
-    is_lasting(failures, trial.delivery.received)
-        .then(|| format!("`Driver::ack` failed for the last {failures} messages: {error}"))
+    let (_all_failures, error) = errors.failed_acks()?;
+    let failures = errors.failed_acks_in_a_row();
+    if has_not_recovered(failures, trial.delivery.received) {
+        return Some(format!("`Driver::ack` failed for the last {failures} messages: {error}"));
+    }
+    None
 }
 
-fn only_dead_letters(trial: &Trial, code: &UserCode) -> Option<String> {
+/// Whether a function is broken for good, if the last `final_failures` of all its `calls` failed.
+fn has_not_recovered(final_failures: u64, calls: u64) -> bool {
+    final_failures >= FINAL_FAILURES_MIN && final_failures >= calls / FINAL_FAILURES_PART
+}
+
+/// Says so if the measured phases made dead letters, and a test's handler finished none of their jobs.
+fn handler_finished_nothing(trial: &Trial, code: &UserCode) -> Option<String> {
     let error = code.handler.as_ref()?.first_error()?;
-    let measured =
-        || trial.phases.iter().filter(|phase| phase.measured).filter_map(|phase| phase.consumers.as_ref());
-    let has_failed_all =
-        measured().any(|jobs| jobs.dead_lettered > 0) && measured().all(|jobs| jobs.done == 0);
-    has_failed_all.then(|| format!("the handler finished no job of the measured load: {error}"))
+    let mut done = 0;
+    let mut dead_lettered = 0;
+    for phase in &trial.phases {
+        if phase.measured
+            && let Some(jobs) = &phase.consumers
+        {
+            done += jobs.done;
+            dead_lettered += jobs.dead_lettered;
+        }
+    }
+    if dead_lettered > 0 && done == 0 {
+        return Some(format!("the handler finished no job of the measured load: {error}"));
+    }
+    None
 }

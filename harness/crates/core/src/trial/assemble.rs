@@ -176,7 +176,7 @@ fn phases_and_histograms(
 fn may_stall(profile: &profile::Profile, index: usize) -> bool {
     let start = profile.planned_start(index);
     let end = start + profile.phases[index].duration.0;
-    profile.timeline().iter().any(|fault| {
+    profile.faults.iter().any(|fault| {
         let only_slows =
             matches!(fault.action, FaultAction::Basic(FaultKind::SlowLink(_) | FaultKind::SlowDisk(_)));
         let fault_end = fault.at.0 + fault.duration.map_or(Duration::ZERO, |span| span.0);

@@ -51,7 +51,7 @@ impl ThreadTimes {
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
     /// leaves out threads that spin between the slots of the phase, since they are always busy.
     pub(crate) fn at_start_of_phase(spec: &TrialConfig, index: usize) -> Self {
-        let has_jobs = spec.profile.consumer().is_some();
+        let has_jobs = spec.profile.consumer.is_some();
         let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
         Self::now(|name| {
             let is_measured = spec.embedded || (has_jobs && name.starts_with("consumer-"));

@@ -154,7 +154,7 @@ impl<'a> Clients<'a> {
     ///
     /// The jobs' own figures name a prefetch or a group's limit that holds workers back.
     fn ceilings_of_group(&self) -> Vec<Ceiling> {
-        let has_jobs = self.profile.consumer().is_some();
+        let has_jobs = self.profile.consumer.is_some();
         let consumers = f64::from(self.profile.most_consumers());
         // Each shard has its part of a group.
         let of_group = 1.0 / f64::from(self.profile.shards);
@@ -171,7 +171,7 @@ impl<'a> Clients<'a> {
         for bound in self.bounds {
             let (holder, most, setting) = match *bound {
                 Bound::RoundTrip { holder, most, setting } => (holder, most, setting),
-                Bound::Prefetch if self.profile.consumer().is_none() => {
+                Bound::Prefetch if self.profile.consumer.is_none() => {
                     (Holder::Consumer, Amount::Messages(PREFETCH), "consumers")
                 }
                 _ => continue,

@@ -146,7 +146,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
             route: spec.route,
             first_receipts: spec.first_receipts,
             clock: spec.clock,
-            stamp: trial.profile.stamp(),
+            stamp: trial.profile.workload.stamp,
             trial_id: trial.trial_id,
             follows_log: trial.profile.has_faults(),
         },

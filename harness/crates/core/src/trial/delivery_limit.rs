@@ -13,7 +13,7 @@ use crate::profile::{FaultKind, Profile};
 /// How many jobs may have used up the server's limit on deliveries; `None` if it has no limit.
 pub(super) fn effect(topic: &dyn Topic, jobs: Option<&Jobs>, profile: &Profile) -> Option<DeliveryLimit> {
     let limit = topic.abilities().delivery_limit?;
-    let faults = profile.timeline();
+    let faults = &profile.faults;
 
     // Each consumer that is killed or leaves may have cost a message one delivery.
     let killed = faults.iter().filter(|fault| fault.is(FaultKind::KillConsumer)).count();

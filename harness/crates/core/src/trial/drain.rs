@@ -63,14 +63,14 @@ struct Gone {
 
 impl<'a> Drain<'a> {
     pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a WorkerPool, profile: &Profile) -> Self {
-        let had_server_fault = profile.timeline().into_iter().any(|fault| !fault.hits_client());
+        let had_server_fault = profile.faults.iter().any(|fault| !fault.hits_client());
         Self {
             topics,
             pool,
             empty: None,
             is_exhausted: false,
             has_faults: profile.has_faults(),
-            acknowledges_late: pool.signals.jobs.is_some() || profile.message().is_some(),
+            acknowledges_late: pool.signals.jobs.is_some() || profile.workload.message.is_some(),
             had_server_fault,
             gone: None,
         }
@@ -176,7 +176,7 @@ impl<'a> Drain<'a> {
     fn may_redeliver(&self, profile: &Profile) -> bool {
         let were_present = profile.phases.iter().any(|phase| phase.consumers != Consumers::Absent);
         let was_disturbed = profile.has_faults() || client_errors(self.topics).count() > 0;
-        let was_consumer_hit = profile.timeline().into_iter().any(|fault| fault.hits_client());
+        let was_consumer_hit = profile.faults.iter().any(|fault| fault.hits_client());
         (were_present && was_disturbed) || was_consumer_hit
     }
 

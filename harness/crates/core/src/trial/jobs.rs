@@ -69,7 +69,7 @@ impl Jobs {
     ) -> Result<Option<Arc<Self>>, QueueError> {
         let profile = &trial.profile;
         let without_work = Consumer::default();
-        let settings = match profile.consumer() {
+        let settings = match &profile.consumer {
             Some(settings) => settings,
             None if queues[0].receivers().always_have_jobs() => &without_work,
             None => return Ok(None),
@@ -270,7 +270,7 @@ fn why_one_shard(settings: &Consumer, trial: &TrialConfig) -> Option<&'static st
     if let Some(reason) = settings.needs_one_shard() {
         return Some(reason);
     }
-    let has_own_code = trial.profile.consumer().is_none() || trial.user_code.handler.is_some();
+    let has_own_code = trial.profile.consumer.is_none() || trial.user_code.handler.is_some();
     if has_own_code { Some("your own workers: one process counts a message's attempts") } else { None }
 }
 

@@ -207,7 +207,8 @@ impl<'a> QueuePhases<'a> {
     /// How many messages may be outstanding without a backlog: fifty milliseconds of the load, and those in work.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate; saturates")]
     fn live_messages(&self, live_per_s: f64) -> u64 {
-        let work = self.spec.profile.consumer().map_or(Duration::ZERO, |consumer| consumer.work.mean());
+        let work =
+            self.spec.profile.consumer.as_ref().map_or(Duration::ZERO, |consumer| consumer.work.mean());
         (live_per_s * (0.05 + work.as_secs_f64())).ceil() as u64
     }
 
@@ -322,7 +323,8 @@ impl<'a> QueuePhases<'a> {
         let profile = &self.spec.profile;
         let workload = &profile.workload;
         let backlog = messages / u64::from(workload.groups);
-        let prefetch = profile.consumer().map_or(PREFETCH as u64, |consumer| consumer.prefetch().into());
+        let prefetch =
+            profile.consumer.as_ref().map_or(PREFETCH as u64, |consumer| consumer.prefetch().into());
         let consumers = u64::from(workload.consumers) * u64::from(workload.topics);
         let most_prefetched = backlog.min(prefetch * consumers);
         // A hundredth of the backlog does not change the time to drain it.

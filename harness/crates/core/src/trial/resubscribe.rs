@@ -31,7 +31,7 @@ impl Resubscriber {
         errors: &Arc<Mutex<ClientErrors>>,
         last_received: &Arc<AtomicU64>,
     ) -> Self {
-        let left = profile.timeline().into_iter().filter(|fault| !fault.hits_client()).count();
+        let left = profile.faults.iter().filter(|fault| !fault.hits_client()).count();
         Self { left, errors: Arc::clone(errors), last_received: Arc::clone(last_received) }
     }
 

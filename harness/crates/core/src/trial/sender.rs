@@ -113,7 +113,7 @@ impl<P: Publisher> Sender<P> {
             trial_id: spec.trial_id,
             message_ids: spec.message_ids,
             messages: spec.user_code.messages.clone(),
-            stamp: spec.profile.stamp(),
+            stamp: spec.profile.workload.stamp,
             sequence: 0,
             ids: Blocks::for_one_of(producers),
             keys: Blocks::for_one_of(producers),

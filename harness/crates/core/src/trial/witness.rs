@@ -29,7 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Whether a server starts again after consumers have subscribed. An upgrade may last until they do.
 pub(crate) fn is_needed(profile: &Profile) -> bool {
-    let has_upgrade = profile.timeline().iter().any(|fault| fault.release().is_some());
+    let has_upgrade = profile.faults.iter().any(|fault| fault.release().is_some());
     has_upgrade || faults_while_read(profile).any(|fault| fault.can_wipe())
 }
 
@@ -39,10 +39,10 @@ pub(crate) fn meets_power_cut(profile: &Profile) -> bool {
 }
 
 /// The faults that come after the first phases in which consumers are absent.
-fn faults_while_read(profile: &Profile) -> impl Iterator<Item = ScheduledFault> {
+fn faults_while_read(profile: &Profile) -> impl Iterator<Item = &ScheduledFault> {
     let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
     let unread: Duration = absent.map(|phase| phase.duration.0).sum();
-    profile.timeline().into_iter().filter(move |fault| fault.at.0 >= unread)
+    profile.faults.iter().filter(move |fault| fault.at.0 >= unread)
 }
 
 /// Runs `load` on `loaded` with a witness in `queues` beside it, and judges both as one trial.
@@ -172,7 +172,7 @@ fn add_findings(trial: &mut Trial, witness: Trial, is_apart: bool, load: &Profil
 ///
 /// A lower bound: it counts whole windows, and a fault may come later than planned.
 fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
-    let first = load.timeline().into_iter().filter(|fault| fault.can_wipe()).map(|fault| fault.at.0).min();
+    let first = load.faults.iter().filter(|fault| fault.can_wipe()).map(|fault| fault.at.0).min();
     let first_s = first.unwrap_or_default().as_secs_f64();
     let windows = witness.series.windows.iter();
     windows
@@ -190,6 +190,6 @@ pub(crate) fn profile(load: &Profile, rate: u64) -> Profile {
     let mut profile = Profile::parse(&text, "witness").expect("the text is a profile at any rate");
     profile.phases[0].duration = Span(load.planned_duration());
     profile.drain_deadline = load.drain_deadline;
-    profile.set_timeline(load.timeline().into_iter().filter(|fault| !fault.hits_client()).collect());
+    profile.faults = load.faults.iter().filter(|fault| !fault.hits_client()).cloned().collect();
     profile
 }

@@ -41,7 +41,7 @@ impl LogNames {
                     }
                 }
                 if !parts.is_empty() {
-                    let deployment = Deployment::of(subject);
+                    let deployment = Deployment::from_request(subject);
                     labels.push(Label { subject: subject.name.clone(), deployment, text: parts.join(".") });
                 }
             }
@@ -51,7 +51,7 @@ impl LogNames {
 
     /// A name that no other server of the run has had. A fresh server in place of an old one gets a number.
     pub(super) fn take(&self, usual: String, server: Server, request: &SubjectRequest) -> String {
-        let deployment = Deployment::of(request);
+        let deployment = Deployment::from_request(request);
         let label =
             self.labels.iter().find(|label| label.subject == request.name && label.deployment == deployment);
         let wanted = match label {
@@ -71,8 +71,11 @@ impl LogNames {
 
 /// Whether the point has this subject, on the same servers.
 fn has_servers_of(point: &Point, subject: &SubjectRequest) -> bool {
-    let deployment = Deployment::of(subject);
-    point.subjects.iter().any(|other| other.name == subject.name && Deployment::of(other) == deployment)
+    let deployment = Deployment::from_request(subject);
+    point
+        .subjects
+        .iter()
+        .any(|other| other.name == subject.name && Deployment::from_request(other) == deployment)
 }
 
 /// A swept key without the tables that it is in. A server's setting may have dots of its own.

@@ -25,13 +25,13 @@ impl Servers {
     /// the first release of such a server must start without an image too.
     pub(crate) async fn choose_upgrade_via(&mut self, benchmarks: &[Benchmark]) {
         for Benchmark { request, profile, .. } in benchmarks {
-            let timeline = profile.timeline();
+            let timeline = &profile.faults;
             for target in faults::targets(request) {
                 let options = self.options_for(target.server, &target.deployment, "");
                 if options.via != Via::Auto || options.external.is_some() {
                     continue;
                 }
-                for release in target.upgrade_path(&timeline).unwrap_or_default() {
+                for release in target.upgrade_path(timeline).unwrap_or_default() {
                     let mut needs = self.needs();
                     needs.setup = release.setup(target.deployment.setup.clone());
                     let options = containers::StartOptions {
@@ -63,7 +63,7 @@ impl Servers {
     }
 
     async fn obtain_later_releases(&self, request: &SubjectRequest, profile: &Profile) -> Result<(), Skip> {
-        let timeline = profile.timeline();
+        let timeline = &profile.faults;
         for (child, set) in self.breakable_children(request) {
             let own = timeline.iter().filter(|fault| set.is_hit_by(fault, child.as_deref()));
             for release in upgrade_path(&set.first_release(), own).map_err(Skip::Refused)? {
@@ -82,7 +82,7 @@ impl Servers {
         let mut upgraded = Vec::new();
         for (part, target) in request.parts().iter().zip(faults::targets(request)) {
             let Some(set) = self.breakable_of(part) else { continue };
-            let timeline = profile.timeline();
+            let timeline = &profile.faults;
             let own = timeline.iter().filter(|fault| set.is_hit_by(fault, part.child()));
             let first = set.first_release();
             let path = upgrade_path(&first, own).unwrap_or_default();

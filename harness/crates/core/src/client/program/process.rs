@@ -56,7 +56,7 @@ impl Launcher {
         Ok(Self {
             logs: Logs::new(config.logs.clone()),
             config,
-            concurrency: profile.consumer().map_or(1, |consumer| consumer.concurrency),
+            concurrency: profile.consumer.as_ref().map_or(1, |consumer| consumer.concurrency),
             starts: AtomicUsize::new(0),
             sampler: Sampler::start().map_err(|error| format!("cannot start a thread: {error}"))?,
             scratch: Scratch::new().map_err(|error| format!("cannot create a temporary folder: {error}"))?,

@@ -83,7 +83,7 @@ impl Producer {
             Err(what) => return Err(process.blame(what).await),
         };
         // A client may block while its server is away.
-        let outages = trial.profile.timeline().into_iter().filter(|fault| !fault.hits_client());
+        let outages = trial.profile.faults.iter().filter(|fault| !fault.hits_client());
         let outage = outages.map(|fault| fault.duration.map_or(RECOVERY, |it| it.0 + RECOVERY)).max();
         let (orders, inbox) = mpsc::unbounded_channel();
         let outcomes = Arc::<Outcomes>::default();

@@ -23,84 +23,97 @@ impl Deployment {
 
     /// Whether a subject of this backend may have that one of the [`SETUP_KEYS`](Self::SETUP_KEYS).
     pub fn takes(backend: Backend, key: &str) -> bool {
-        backend.server_kinds().len() == 1
-            && !backend.is_composite()
-            && (backend != Backend::Kv || [CORES, MEMORY].contains(&key))
+        if backend.is_composite() || backend.server_kinds().len() != 1 {
+            return false;
+        }
+        // Our own store is part of this program, so it has no version or configuration to choose.
+        backend != Backend::Kv || key == CORES || key == MEMORY
     }
 }
 
 impl SubjectRequest {
     /// What its server gets of `server_file` and `server_settings`; `None` if it has neither.
-    #[doc(hidden)]
     pub fn server_settings(&self) -> Result<Option<ServerSettings>, SetupError> {
-        self.backend.server_kinds().first().map_or(Ok(None), |&server| of(self).settings_for(server))
+        match self.backend.server_kinds().first() {
+            Some(&server) => from_request(self).settings_for(server),
+            None => Ok(None),
+        }
     }
 
     /// What an acknowledgement of one of its servers survives, if those two keys decide that.
     pub(in crate::description) fn configured_durability(&self) -> Option<Durability> {
-        self.server_settings().ok()??.durability(Deployment::of(self).durability)
+        let Ok(Some(settings)) = self.server_settings() else { return None };
+        settings.durability(Deployment::from_request(self).durability)
     }
 }
 
 /// Whether the harness reads this key. A user's own backend without a server may have a setting called `version`.
 pub(in crate::description) fn is_key(backend: Backend, key: &str) -> bool {
+    if Deployment::SETUP_KEYS.contains(&key) {
+        let is_setting_of_client = backend.is_custom() && backend.server_kinds().is_empty();
+        return !is_setting_of_client;
+    }
     key == FOR_SERVICE
-        || Deployment::SETUP_KEYS.contains(&key)
-            && !(backend.is_custom() && backend.server_kinds().is_empty())
 }
 
-fn given(request: &SubjectRequest) -> impl Iterator<Item = (&String, &Value)> {
+/// The keys of the subject's table that this module reads, with their values.
+fn setup_entries(request: &SubjectRequest) -> impl Iterator<Item = (&String, &Value)> {
     request.overrides.iter().filter(|(key, _)| is_key(request.backend, key))
 }
 
-/// Ignores the values that [`check`] refuses.
-pub(super) fn of(request: &SubjectRequest) -> ServerSetup {
+/// The setup of the subject's server. It ignores the values that [`check`] refuses.
+pub(super) fn from_request(request: &SubjectRequest) -> ServerSetup {
     let mut setup = ServerSetup { fork: release::fork(request), ..ServerSetup::default() };
-    for (key, value) in given(request) {
+    for (key, value) in setup_entries(request) {
         let _ = read(key, value, &mut setup);
     }
     setup
 }
 
-/// `is_given` says that the subject's server runs already.
+/// Checks the keys that set up the subject's server. `is_given` says that this server runs already.
 pub(in crate::description) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsError> {
-    let (backend, mut setup) = (source.request.backend, ServerSetup::default());
-    for (key, value) in given(source.request) {
-        let checked = match read(key, value, &mut setup) {
-            _ if !Deployment::takes(backend, key) => {
-                Err(format!("needs a system with one broker or etcd, which {backend} is not"))
-            }
-            _ if is_given => {
-                Err("is for a server that the run starts, but `at`, a flag or a variable gives its address"
-                    .to_owned())
-            }
-            read => read,
-        };
-        checked.map_err(|reason| source.refuse_key(&[key], reason))?;
+    let backend = source.request.backend;
+    for (key, value) in setup_entries(source.request) {
+        if !Deployment::takes(backend, key) {
+            let reason = format!("needs a system with one broker or etcd, which {backend} is not");
+            return Err(source.refuse_key(&[key], reason));
+        }
+        if is_given {
+            let reason =
+                "is for a server that the run starts, but `at`, a flag or a variable gives its address";
+            return Err(source.refuse_key(&[key], reason));
+        }
+        read(key, value, &mut ServerSetup::default()).map_err(|reason| source.refuse_key(&[key], reason))?;
     }
     release::check(source, is_given)?;
-    match source.request.server_settings() {
-        Ok(None) => Ok(()),
-        Ok(Some(settings)) => {
-            let ours = Deployment::of(source.request).durability;
-            if let Some(key) = settings.undone_by_volatile_client().filter(|_| ours == Durability::Volatile) {
-                let reason = "has no effect with the class volatile; leave `durability` out".to_owned();
-                return Err(source.refuse_key(&[SERVER_SETTINGS, key], reason));
-            }
-            check_durability(source, settings.durability(ours))
-        }
-        Err(SetupError::File(reason)) => Err(source.refuse_key(&[SERVER_FILE], reason)),
+    check_server_settings(source)
+}
+
+/// Checks what `server_file` and `server_settings` make together, and holds that against the subject's durability.
+fn check_server_settings(source: Source<'_>) -> Result<(), SettingsError> {
+    let settings = match source.request.server_settings() {
+        Ok(Some(settings)) => settings,
+        Ok(None) => return Ok(()),
+        Err(SetupError::File(reason)) => return Err(source.refuse_key(&[SERVER_FILE], reason)),
         Err(SetupError::Setting { key, reason }) => {
-            Err(source.refuse_key(&[SERVER_SETTINGS, &key.escape_debug().to_string()], reason))
+            return Err(source.refuse_key(&[SERVER_SETTINGS, &key.escape_debug().to_string()], reason));
         }
+    };
+    let deployed = Deployment::from_request(source.request).durability;
+    if deployed == Durability::Volatile
+        && let Some(key) = settings.undone_by_volatile_client()
+    {
+        let reason = "has no effect with the class volatile; leave `durability` out";
+        return Err(source.refuse_key(&[SERVER_SETTINGS, key], reason));
     }
+    check_durability(source, settings.durability(deployed))
 }
 
 /// Refuses a class that the server's settings contradict.
 fn check_durability(source: Source<'_>, configured: Option<Durability>) -> Result<(), SettingsError> {
     use Durability::{NodeLoss, PowerLoss, ProcessCrash, Volatile};
-    let own = source.request.overrides.get("durability").and_then(|class| class.clone().try_into().ok());
-    let class = match (configured, own.or(source.request.durability)) {
+    let asked = source.request.stated_durability().or(source.request.durability);
+    let class = match (configured, asked) {
         (Some(Volatile), Some(ProcessCrash | PowerLoss | NodeLoss)) => "volatile",
         (Some(ProcessCrash), Some(PowerLoss)) => "process-crash",
         _ => return Ok(()),
@@ -110,6 +123,7 @@ fn check_durability(source: Source<'_>, configured: Option<Durability>) -> Resul
     )))
 }
 
+/// Reads the value of one key into `setup`. An error says what would be right.
 fn read(key: &str, value: &Value, setup: &mut ServerSetup) -> Result<(), String> {
     let text = value.as_str().filter(|text| !text.is_empty());
     match key {
@@ -122,20 +136,19 @@ fn read(key: &str, value: &Value, setup: &mut ServerSetup) -> Result<(), String>
             setup.is_stock = value.as_bool() == Some(true);
         }
         SERVER_FILE => setup.file = Some(text.ok_or("want the path of a file")?.into()),
-        SERVER_SETTINGS => flatten(
-            "",
-            value.as_table().ok_or("want a table, like { io-threads = 4 }")?,
-            &mut setup.settings,
-        )?,
-        CORES => {
-            let count =
-                value.as_integer().and_then(|count| u16::try_from(count).ok()).filter(|count| *count > 0);
-            setup.cores = Some(count.ok_or("want a whole number of cores, 1 or more")?);
+        SERVER_SETTINGS => {
+            let table = value.as_table().ok_or("want a table, like { io-threads = 4 }")?;
+            flatten("", table, &mut setup.settings)?;
         }
-        _ => {
-            let size = text.and_then(memory_size).filter(|size| size.0 > 0);
-            setup.memory_bytes = Some(size.ok_or("want a size, like \"512MiB\"")?.0);
-        }
+        CORES => match value.as_integer().map(u16::try_from) {
+            Some(Ok(count)) if count > 0 => setup.cores = Some(count),
+            _ => return Err("want a whole number of cores, 1 or more".to_owned()),
+        },
+        MEMORY => match text.and_then(memory_size) {
+            Some(Size(bytes)) if bytes > 0 => setup.memory_bytes = Some(bytes),
+            _ => return Err("want a size, like \"512MiB\"".to_owned()),
+        },
+        _ => unreachable!("`{key}` is no key of a server's setup"),
     }
     Ok(())
 }
@@ -158,7 +171,7 @@ mod tests {
         request.overrides = toml::from_str(keys).unwrap();
         let config =
             configure_at(&request, &profile, &Endpoints::default(), "q").map_err(|it| it.to_string())?.json;
-        Ok((Deployment::of(&request).setup, config))
+        Ok((Deployment::from_request(&request).setup, config))
     }
 
     #[test]

@@ -14,17 +14,20 @@ pub fn queues(queue: Backend, endpoints: &Endpoints<'_>, name: &str) -> Vec<Queu
     let name = format!("{name}-witness");
     let mut queues = Vec::new();
     for &server in queue.server_kinds() {
-        if endpoints.of(server).any(|running| running.external_access().is_some()) {
+        if endpoints.of_kind(server).any(|running| running.external_access().is_some()) {
             continue;
         }
         let addresses = endpoints.addresses(server);
         // As the processors ask for it.
         let spec = QueueSpec {
             durability: Durability::ProcessCrash,
-            replicas: endpoints.of(server).count().try_into().unwrap_or(u8::MAX),
+            replicas: endpoints.of_kind(server).count().try_into().unwrap_or(u8::MAX),
             ..QueueSpec::new(&name, &addresses)
         };
-        queues.extend(QueueConfig::fresh(server.name(), &spec));
+        // A build may lack the client of this broker.
+        if let Some(witness) = QueueConfig::fresh(server.name(), &spec) {
+            queues.push(witness);
+        }
     }
     queues
 }

@@ -20,7 +20,6 @@ const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How a program is started and judged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct ProgramConfig {
     /// The program and its arguments. No shell reads them.
     pub command: Vec<String>,
@@ -93,9 +92,13 @@ impl ProgramConfig {
 
 /// What the subject states, or else what its server gives a client that asks for nothing.
 pub(super) fn durability(request: &SubjectRequest) -> Durability {
-    let stated = request.overrides.get("durability").and_then(|class| class.clone().try_into().ok());
-    let of_server = request.backend.server_kinds().first().map(|server| server.default_durability());
-    stated.or_else(|| request.configured_durability()).or(of_server).unwrap_or(Durability::Volatile)
+    if let Some(class) = request.stated_durability().or_else(|| request.configured_durability()) {
+        return class;
+    }
+    match request.backend.server_kinds().first() {
+        Some(server) => server.default_durability(),
+        None => Durability::Volatile,
+    }
 }
 
 /// The settings for a trial whose queue is called `queue`.
@@ -134,21 +137,21 @@ pub(in crate::description) fn configure(
         return Err(source.refuse_key(&["server"], "cannot be swept; write a system for each server"));
     }
     // The harness cannot examine what a program would do to the data of others.
-    if Deployment::of(request).at.is_some()
-        || !endpoints.external.is_empty()
-        || endpoints.running.iter().any(|server| server.external_access().is_some())
-    {
+    if Deployment::from_request(request).at.is_some() || endpoints.has_given() {
         return Err(source.refuse_key(
             &["server"],
             "must be one that the run starts, but `at`, a flag or a variable gives its address; for a server of \
              your own, leave `server` out and pass the address in `settings`",
         ));
     }
-    let server = request.backend.server_kinds().first();
-    config.server = server.map(|server| server.name().to_owned());
-    config.address = server.map(|server| endpoints.addresses(*server)).unwrap_or_default();
+    // The table may have `none`, a fork or another spelling. The trial gets the server's plain name.
+    config.server = None;
+    if let Some(&server) = request.backend.server_kinds().first() {
+        config.server = Some(server.name().to_owned());
+        config.address = endpoints.addresses(server);
+    }
     // Frameworks are strict about names: River takes lower case only, and no two separators in a row.
-    config.queue =
-        queue.split('-').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_").to_lowercase();
+    let parts: Vec<_> = queue.split('-').filter(|part| !part.is_empty()).collect();
+    config.queue = parts.join("_").to_lowercase();
     Ok(ClientSettings::Program(Box::new(config)).into())
 }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// Where a result has the id of its message, or a value that is expected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-#[doc(hidden)]
 pub enum IdPlace {
     Key,
     Header(String),
@@ -18,7 +17,6 @@ pub enum IdPlace {
 
 #[derive(Debug, thiserror::Error)]
 #[error("want `key`, `header.NAME`, `body.FIELD`, or `body` for anywhere in it")]
-#[doc(hidden)]
 pub struct UnknownIdPlace;
 
 impl FromStr for IdPlace {
@@ -44,7 +42,10 @@ impl fmt::Display for IdPlace {
             Self::Header(name) => write!(f, "header.{name}"),
             Self::Body(path) => {
                 f.write_str("body")?;
-                path.iter().try_for_each(|step| write!(f, ".{step}"))
+                for step in path {
+                    write!(f, ".{step}")?;
+                }
+                Ok(())
             }
         }
     }
@@ -67,7 +68,6 @@ impl From<IdPlace> for String {
 /// Like `body.status=SUCCESS`. A result counts only if it has the value there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-#[doc(hidden)]
 pub struct Expectation {
     pub(crate) place: IdPlace,
     pub(crate) value: String,
@@ -77,7 +77,6 @@ pub struct Expectation {
 #[error(
     "want PLACE=VALUE, with a fixed value, like body.status=SUCCESS; a place is `key`, `header.NAME`, `body.FIELD` or `body`"
 )]
-#[doc(hidden)]
 pub struct BadExpectation;
 
 impl FromStr for Expectation {
@@ -91,7 +90,8 @@ impl FromStr for Expectation {
         }
         let place = place.trim().parse().map_err(|_| BadExpectation)?;
         // Every body has an empty text in it, and a placeholder is not filled here.
-        if place == IdPlace::Body(Vec::new()) && value.trim().is_empty() || value.contains("{{") {
+        let matches_any_body = place == IdPlace::Body(Vec::new()) && value.trim().is_empty();
+        if matches_any_body || value.contains("{{") {
             return Err(BadExpectation);
         }
         Ok(Self { place, value: value.trim().to_owned() })

@@ -9,7 +9,6 @@ use super::NONE;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-#[doc(hidden)]
 pub enum Then {
     /// A message is done when the group has passed it.
     Nothing,
@@ -18,7 +17,6 @@ pub enum Then {
 
 /// Like `orders-retry@billing-retry`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Stage {
     pub name: String,
     /// `None` if it is the service's own.
@@ -27,7 +25,6 @@ pub struct Stage {
 
 #[derive(Debug, thiserror::Error)]
 #[error("want NAME, NAME@GROUP or `none`, like orders-retry@billing-retry")]
-#[doc(hidden)]
 pub struct BadStage;
 
 impl FromStr for Then {

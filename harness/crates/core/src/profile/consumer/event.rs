@@ -193,6 +193,14 @@ impl Profile {
         self.clear_timeline();
     }
 
+    /// How many consumers a group has in all: those at the start, and those that join later.
+    pub(crate) fn members_of_group(&self) -> usize {
+        match &self.consumer {
+            Some(consumer) => consumer.members(self.workload.consumers).len(),
+            None => self.workload.consumers.into(),
+        }
+    }
+
     /// The most consumers that a group has at any time.
     pub fn most_consumers(&self) -> u16 {
         let mut present = self.workload.consumers;

@@ -174,13 +174,13 @@ fn a_backlog_is_built_by_pausing_consumers_and_then_drained() {
 fn no_rate_is_a_search_and_ten_million_is_top_speed() {
     let with_rate = |rate: &str| imported(&ORDERS.replace("2_000", rate));
     let Import { profile, remarks } = with_rate("0");
-    assert_eq!((profile.hold_highest_rate(), remarks), (Some(minutes(1)), Vec::new()));
+    assert_eq!((profile.hold_highest_rate, remarks), (Some(minutes(1)), Vec::new()));
     assert_eq!(Profile::parse(&toml::to_string(&profile).unwrap(), "shown").unwrap(), profile);
     let Import { profile, remarks } = with_rate("10000000");
     assert!(
         profile.phases.iter().all(|phase| phase.model == Model::Closed && phase.in_flight == Some(5_000))
     );
-    assert_eq!((profile.hold_highest_rate(), remarks), (None, Vec::new()));
+    assert_eq!((profile.hold_highest_rate, remarks), (None, Vec::new()));
     assert_eq!(with_rate("2000000").profile.phases[1].model, Model::Open);
 }
 

@@ -104,8 +104,8 @@ impl Supervisor<'_> {
         let stop = self.spec.stop.clone();
         stop.run_until_cancelled(self.until_joined()).await;
         let has_server = self.program.launcher.config.server().is_some();
-        let mut restarts =
-            Restarts::new(&if has_server { self.trial.profile.timeline() } else { Vec::new() });
+        let faults = if has_server { self.trial.profile.faults.as_slice() } else { &[] };
+        let mut restarts = Restarts::new(faults);
         let mut rest_of_fault = None;
         while !stop.is_cancelled() && self.leaves().is_none_or(|at| clock::now() < at) {
             let mut process = self.program.launcher.start(Role::Worker, self.spec.index)?;
@@ -161,7 +161,7 @@ impl Supervisor<'_> {
     fn are_all_mute(&self) -> bool {
         self.program.activity.lock().changed == 0
             && self.program.client_errors().count() == 0
-            && self.trial.profile.timeline().into_iter().all(|fault| fault.hits_client())
+            && self.trial.profile.faults.iter().all(|fault| fault.hits_client())
             && !self.program.failure.stop.is_cancelled()
     }
 

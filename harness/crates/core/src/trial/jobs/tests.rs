@@ -90,7 +90,7 @@ fn attempt(sequence: u64, deliveries: u32, began: Nanos) -> Attempt {
 
 fn tally(keys: &str, limit: Option<Limit>) -> Tally {
     let spec = spec_of(OPEN, keys);
-    Tally::new(spec.profile.consumer().unwrap(), 2, limit, &plan(&spec), &spec)
+    Tally::new(spec.profile.consumer.as_ref().unwrap(), 2, limit, &plan(&spec), &spec)
 }
 
 /// Delivers these sequences of one key to two consumers in turn.

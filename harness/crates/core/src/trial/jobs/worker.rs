@@ -389,7 +389,7 @@ impl<'a> Workers<'a> {
     fn open(&self, job: &dyn Job) -> Option<Envelope> {
         let mut ledger = self.spec.ledger.lock();
         let profile = &self.trial.profile;
-        let stamped = profile.stamp().find(job.message());
+        let stamped = profile.workload.stamp.find(job.message());
         let payload = stamped.head();
         match stamped.open(self.trial.trial_id) {
             Received::Whole(message)
@@ -420,7 +420,7 @@ impl<'a> Workers<'a> {
             self.trial.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
         let call = handler.call(handler::Job {
             origin: origin.unwrap_or_default(),
-            body: self.trial.profile.stamp().body(job.message()),
+            body: self.trial.profile.workload.stamp.body(job.message()),
             key: self.jobs.keys.get(attempt.message.key as usize).cloned().unwrap_or_default(),
             attempt: self.jobs.tally.lock().number_of(&attempt),
         });
