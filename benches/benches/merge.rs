@@ -5,14 +5,19 @@
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
+use std::sync::Arc;
 use std::time::Instant;
 
-use queuebench::internal::shard::{self, ShardSpec};
+use queuebench::internal::merge::Merged;
+use queuebench::internal::shard::{self, ShardOutput};
+use queuebench::queue::Queue as _;
 use queuebench_harness::ledger::{ConsumerLedger, Ledger, ProducerLedger};
-use queuebench_harness::plan::{Shard, mix};
+use queuebench_harness::plan::{Plan, Shard, mix};
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::subject::null::Null;
+use queuebench_harness::trial::{self, TrialConfig};
+use queuebench_model::Durability;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -27,7 +32,6 @@ const PROFILE: &str = "name = 'merge'\nwindow = '100ms'\nworkload.payload = '128
 fn main() -> Result {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--sample", folder] => sample(folder.as_ref()),
         ["--merge", folders @ ..] => measure(&folders.iter().map(PathBuf::from).collect::<Vec<_>>()),
         _ if queuebench_benches::Flags::read().select("merge") => table(),
         _ => Ok(()),
@@ -37,7 +41,7 @@ fn main() -> Result {
 fn table() -> Result {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("merge");
     let program = std::env::current_exe()?;
-    assert!(Command::new(&program).arg("--sample").arg(&folder).stdout(Stdio::null()).status()?.success());
+    sample(&folder)?;
     println!("shards  messages  files, MB  seconds  ms a shard  peak memory, MB");
     for of in [8, 16, 32, 64] {
         let folders =
@@ -47,10 +51,15 @@ fn table() -> Result {
     Ok(std::fs::remove_dir_all(folder)?)
 }
 
+/// Runs one short trial, and writes its result as a shard does.
 fn sample(folder: &Path) -> Result {
-    let profile = Profile::parse(PROFILE, "merge")?;
-    let spec = ShardSpec::new(&SubjectRequest::new("null", &profile, None)?, "null".into(), profile, 1, 1);
-    Ok(shard::run(spec, Shard::WHOLE, folder, None, &Default::default())?)
+    let spec = TrialConfig::standalone("null", Profile::parse(PROFILE, "merge")?);
+    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard)?);
+    let queue = Arc::new(Null::default());
+    let promise = Ledger::promise_to(spec.profile.workload.has_keys(), queue.promise());
+    let measurement = trial::run(&[queue], &plan, &spec, &Default::default(), &mut |_| {})?;
+    let (output, histograms) = ShardOutput::new(&spec, measurement, Durability::Volatile);
+    Ok(shard::write(folder, ShardOutput { promise: Some(promise), groups: 1, ..output }, &histograms)?)
 }
 
 /// Writes a copy of the result in `sample` with the ledger of `shard`, and returns its folder.
@@ -80,15 +89,15 @@ fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
     }
     let (mut result, histograms) = shard::read(sample)?;
     result.shard = shard;
-    result.record.ledger = ledger;
+    result.ledger = ledger;
     let folder = sample.join(shard.index.to_string());
-    shard::write(&folder, &result, &histograms)?;
+    shard::write(&folder, result, &histograms)?;
     Ok(folder)
 }
 
 fn measure(folders: &[PathBuf]) -> Result {
     let begun = Instant::now();
-    let delivery = queuebench::internal::merge::merge(folders)?.0.record.trial.delivery;
+    let delivery = Merged::from_folders(folders)?.result.trial.delivery;
     let seconds = begun.elapsed().as_secs_f64();
     let shards = folders.len() as u64;
     let messages = shards * u64::from(CLIENTS) * MESSAGES_PER_PRODUCER;

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use queuebench::queue::client::Client as _;
 use queuebench::queue::driver::Driven;
-use queuebench_harness::plan::{Plan, Shard};
-use queuebench_harness::profile::{MessageIds, Profile};
-use queuebench_harness::trial::{self, TrialSpec};
+use queuebench_harness::plan::Plan;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::trial::{self, TrialConfig};
 use queuebench_harness::units::Span;
-use queuebench_model::FaultCost;
+use queuebench_model::{Fault, FaultCost, FaultKind, Victim};
 use queuebench_reports::conclusion::measure_faults;
-use queuebench_reports::record::Fault;
 
 use crate::client::Reference;
 use crate::script::{LENGTH, Mishap, PARTITIONS, SCRIPT, Step};
@@ -34,33 +33,23 @@ pub(crate) fn measure(server: SocketAddr) -> Result<Vec<FaultCost>> {
          phase = [{{ name = 'steady', model = 'open', rate = '{RATE_PER_S}/s', duration = '{}', in_flight = 4096 }}]",
         Span(LENGTH)
     );
-    let spec = TrialSpec {
-        subject: "reference".to_owned(),
-        index: 0,
-        position: 0,
-        profile: Arc::new(Profile::parse(&text, "reference")?),
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 1,
-        message_ids: MessageIds::None,
-        embedded: false,
-    };
+    let profile = Profile::parse(&text, "reference")?;
+    let spec = TrialConfig { embedded: false, ..TrialConfig::standalone("reference", profile) };
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard)?);
     let runtime = tokio::runtime::Runtime::new()?;
     let queue = Arc::new(runtime.block_on(Driven::<Reference>::connect(Reference::at(server)))?);
-    let mut trial = trial::run(&queue, &plan, &spec, &Default::default(), &mut |_| {})?.trial;
+    let mut trial = trial::run(&[queue], &plan, &spec, &Default::default(), &mut |_| {})?.trial;
 
     trial.faults = faults()
         .map(|step| Fault {
-            kind: "pause".to_owned(),
-            target: spec.subject.clone(),
+            kind: FaultKind::Pause,
+            victim: Victim::Servers { names: spec.subject.clone(), role: None },
             start_s: step.period().start.as_secs_f64(),
             end_s: Some(step.period().end.as_secs_f64()),
         })
         .collect();
-    trial.edit(measure_faults);
-    let costs = trial.decode().fault_costs;
+    measure_faults(&mut trial);
+    let costs = trial.fault_costs;
     ensure!(costs.len() == faults().count(), "the load ended before the script");
     Ok(costs)
 }

@@ -31,7 +31,6 @@ mod ids;
 mod response;
 
 pub use client::PipelinePublisher;
-#[doc(hidden)]
 pub use client::get;
 pub use feed::{PipelineDelivery, PipelineSubscriber};
 #[cfg(feature = "journeys")]
