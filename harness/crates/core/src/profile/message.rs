@@ -186,7 +186,7 @@ impl MessageSource {
 
     /// # Errors
     /// Names the file that cannot be read, and the line where that is known.
-    pub fn read(&self) -> Result<MessageSet, ProfileError> {
+    pub(crate) fn read(&self) -> Result<MessageSet, ProfileError> {
         self.read_set()
             .map_err(|error| ProfileError::unreadable(&self.path.display().to_string(), &error.to_string()))
     }
@@ -207,17 +207,12 @@ impl MessageSet {
     }
 
     /// The first message, as a trial might send it.
-    pub fn example(&self) -> Message {
+    pub(crate) fn example(&self) -> Message {
         self.outline.example()
     }
 
-    pub fn has_keys(&self) -> bool {
+    pub(crate) fn has_keys(&self) -> bool {
         self.outline.has_keys()
-    }
-
-    /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
-    pub fn has_ids(&self) -> bool {
-        self.outline.has_ids()
     }
 }
 

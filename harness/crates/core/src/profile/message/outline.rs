@@ -82,12 +82,12 @@ impl MessageOutline {
         self.first.fill(&self.common, &mut Values::new(first_id(rand::random())))
     }
 
-    pub fn has_keys(&self) -> bool {
+    pub(crate) fn has_keys(&self) -> bool {
         self.has_keys
     }
 
     /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
-    pub fn has_ids(&self) -> bool {
+    pub(crate) fn has_ids(&self) -> bool {
         self.has_ids
     }
 

@@ -42,7 +42,7 @@ fn a_placeholder_has_one_value_in_a_message_and_another_in_the_next() {
     assert_ne!(first.key, messages.example().key);
     let sent_at: jiff::Timestamp = std::str::from_utf8(&first.headers[0].1).unwrap().parse().unwrap();
     assert!(jiff::Timestamp::now().duration_since(sent_at).as_secs() < 60);
-    assert!(messages.has_ids(), "a UUID holds the id");
+    assert!(messages.outline.has_ids(), "a UUID holds the id");
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn json_lines_take_turns_however_an_editor_saved_them() {
         let messages = read("orders.json", content).unwrap();
         let expected = [format!("{{\"n\":{ID}}}"), "{\"m\":1}".to_owned(), format!("{{\"n\":{}}}", ID + 2)];
         assert_eq!(bodies(&messages, 3), expected);
-        assert!(!messages.has_ids(), "the second line has none");
+        assert!(!messages.outline.has_ids(), "the second line has none");
     }
 }
 
