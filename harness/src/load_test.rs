@@ -580,7 +580,7 @@ fn kind_of(request: &Request, names_profile: bool) -> Kind {
         Kind::Functions
     } else if backends.iter().all(|backend| backend.is_store()) {
         Kind::Stores
-    } else if backends.iter().all(|backend| backend.of_pipeline().is_some()) {
+    } else if backends.iter().all(|backend| backend.queue_of_pipeline().is_some()) {
         Kind::Pipeline
     } else {
         Kind::Queues

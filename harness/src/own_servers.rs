@@ -25,7 +25,7 @@ pub(crate) const NOT_BUILT: &str = "this program was built without the feature `
 pub(crate) fn require(backends: impl IntoIterator<Item = Backend>) -> anyhow::Result<()> {
     for backend in backends {
         let is_built = match backend {
-            _ if backend.of_pipeline().is_some() => cfg!(feature = "pipeline"),
+            _ if backend.queue_of_pipeline().is_some() => cfg!(feature = "pipeline"),
             Backend::Kv | Backend::Cluster => cfg!(feature = "servers"),
             _ => true,
         };

@@ -207,7 +207,7 @@ impl Backend {
 
     /// The same for any backend but a composite whose children were named.
     fn fixed_servers(self) -> &'static [Server] {
-        let queue = self.of_pipeline().unwrap_or(self);
+        let queue = self.queue_of_pipeline().unwrap_or(self);
         if queue == Self::Composite {
             return &Server::QUEUES;
         }
@@ -238,7 +238,7 @@ impl Backend {
     }
 
     /// The queue that this pipeline runs over, or `None` if it is not a pipeline.
-    pub fn of_pipeline(self) -> Option<Self> {
+    pub fn queue_of_pipeline(self) -> Option<Self> {
         UNDER_PIPELINE.iter().find(|(_, pipeline)| *pipeline == self).map(|(queue, _)| *queue)
     }
 

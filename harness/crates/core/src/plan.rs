@@ -79,7 +79,7 @@ impl PhasePlan {
     /// The latest end of a phase, or of several on one clock, that starts at `start` and is planned to last `duration`.
     /// A late schedule gets half the duration to catch up, at least 2 and at most 30 seconds. Slots that remain then are
     /// never sent.
-    pub fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
+    pub(crate) fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
         let span = clock::nanos(duration);
         let overrun = match self.schedule {
             None => 0,
@@ -89,12 +89,12 @@ impl PhasePlan {
     }
 
     /// Each sender's share of the messages in flight.
-    pub fn in_flight_each(&self, senders: u16) -> u32 {
+    pub(crate) fn in_flight_each(&self, senders: u16) -> u32 {
         self.in_flight.div_ceil(u32::from(senders)).max(1)
     }
 
     /// Messages per second that this shard offers, averaged over the phase; 0 in a closed phase.
-    pub fn mean_rate_per_s(&self) -> f64 {
+    pub(crate) fn mean_rate_per_s(&self) -> f64 {
         match &self.schedule {
             Some(schedule) => schedule.slots() as f64 / schedule.span().as_secs_f64(),
             None => 0.0,

@@ -308,12 +308,12 @@ impl Profile {
 
     /// Whether any fault cuts or degrades links between a subject's members.
     pub fn cuts(&self) -> bool {
-        self.faults.iter().any(|fault| fault.of_links().is_some())
+        self.faults.iter().any(|fault| fault.link_fault().is_some())
     }
 
     /// Whether any fault needs the servers' data on a fault-injecting disk.
     pub fn breaks_disks(&self) -> bool {
-        self.faults.iter().any(|fault| fault.of_disk().is_some() || fault.cuts_power())
+        self.faults.iter().any(|fault| fault.disk_fault().is_some() || fault.cuts_power())
     }
 
     /// Whether any fault needs proxies between members.

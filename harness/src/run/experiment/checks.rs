@@ -110,7 +110,7 @@ fn check_brokers_of_services(sources: &Sources, subjects: &[SubjectRequest]) -> 
 /// Simulated users need pipelines.
 fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let name = &profile.name;
-    if let Some(other) = subjects.iter().find(|subject| subject.backend.of_pipeline().is_none()) {
+    if let Some(other) = subjects.iter().find(|subject| subject.backend.queue_of_pipeline().is_none()) {
         let other = &other.name;
         return Err(Usage::new(format!(
             "profile {name} has users, which need a pipeline, but {other} is not a pipeline: see \

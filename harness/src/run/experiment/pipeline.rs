@@ -98,7 +98,7 @@ fn pipelines_over(
 }
 
 fn pipeline_backend(backend: Backend) -> Result<Backend, Usage> {
-    if backend.of_pipeline().is_some() {
+    if backend.queue_of_pipeline().is_some() {
         return Ok(backend);
     }
     backend.under_pipeline().ok_or_else(|| {

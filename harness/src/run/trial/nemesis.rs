@@ -123,7 +123,7 @@ impl<'a> ServerSet<'a> {
             }
             FaultKind::Cut | FaultKind::CutOneWay | FaultKind::SlowLink(_) => {
                 let Self::Cluster(cluster) = self else { return Err(no_effect) };
-                let Some(fault) = kind.of_links() else { return Err(no_effect) };
+                let Some(fault) = kind.link_fault() else { return Err(no_effect) };
                 cluster.break_links(victims, fault).await?;
                 wait.await;
                 let had_effect = cluster.heal_links(victims).await?;
@@ -152,7 +152,7 @@ async fn until_leader(cluster: &Cluster, queue: &str) -> usize {
 
 /// Gives the servers' disks a fault until `wait` is over, and restarts the servers that it has harmed.
 async fn break_disks(servers: &[&Running], kind: FaultKind, wait: impl Future) -> Result<(), Cause> {
-    let fault = kind.of_disk().ok_or(Cause::NoEffect(kind.name()))?;
+    let fault = kind.disk_fault().ok_or(Cause::NoEffect(kind.name()))?;
     let disks: Vec<_> = servers.iter().filter_map(|server| server.disk()).collect();
     for disk in &disks {
         disk.inject(fault);

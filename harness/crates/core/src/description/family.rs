@@ -136,7 +136,7 @@ impl Backend {
                 Self::Composite => Family::Composite,
                 Self::Kv | Self::Etcd => Family::Store,
                 Self::Cluster => Family::Cluster,
-                _ if let Some(queue) = self.of_pipeline() => Family::Pipeline(queue),
+                _ if let Some(queue) = self.queue_of_pipeline() => Family::Pipeline(queue),
                 _ if Self::ALL.contains(&self) => Family::Queue,
                 _ => Family::Custom,
             },

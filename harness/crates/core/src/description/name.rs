@@ -46,7 +46,7 @@ impl BackendName {
     }
 
     /// `nats` for `nats@2.11.3`.
-    pub fn without_version(&self) -> Self {
+    pub(crate) fn without_version(&self) -> Self {
         match self.name.split_once('@') {
             Some((plain, _)) if self.version().is_some() => {
                 Self { name: plain.to_owned(), backend: self.backend }
@@ -56,7 +56,7 @@ impl BackendName {
     }
 
     /// The same kind of subject on this version of its server.
-    pub fn with_version(&self, version: &str) -> Result<Self, String> {
+    pub(crate) fn with_version(&self, version: &str) -> Result<Self, String> {
         let version = release::without_v(version);
         release::check_version(self, version)?;
         Ok(Self { name: format!("{}@{version}", self.without_version().name), backend: self.backend })
@@ -106,7 +106,7 @@ impl BackendName {
             return subject.backend == self.backend;
         }
         let has_backend = subject.backend.name() == self.backend.name()
-            || subject.backend.of_pipeline() == Some(self.backend);
+            || subject.backend.queue_of_pipeline() == Some(self.backend);
         let has_preset = self.preset().is_none_or(|(key, value)| subject.text_setting(key) == Some(value));
         let has_version =
             self.version().is_none_or(|version| subject.text_setting(release::VERSION) == Some(version));

@@ -8,6 +8,9 @@ use serde_json::Value;
 use super::{ClientSettings, Configured, SettingsError, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
+/// The keys whose values may be, or contain, a password.
+const KEYS_WITH_SECRETS: [&str; 5] = ["auth", "sasl", "password", "tls", "properties"];
+
 /// The subject and profile that the overrides come from, to locate errors.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
@@ -35,8 +38,7 @@ impl Source<'_> {
         };
         let mut reason = reason.to_string();
         // Serde quotes a value of the wrong type, and that may be a password.
-        let is_secret = |key: &&str| ["auth", "sasl", "password", "tls", "properties"].contains(key);
-        if keys.iter().any(is_secret)
+        if keys.iter().any(|key| KEYS_WITH_SECRETS.contains(key))
             && !reason.starts_with("unknown field")
             && let Some((_, expected)) = reason.rsplit_once(", expected")
         {

@@ -62,7 +62,7 @@ impl Bodies {
 
     /// The same bodies, for the slots of one shard.
     #[must_use]
-    pub fn for_shard(&self, shard: Shard) -> Self {
+    pub(crate) fn for_shard(&self, shard: Shard) -> Self {
         Self { shard, ..self.clone() }
     }
 

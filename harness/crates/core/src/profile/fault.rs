@@ -91,7 +91,7 @@ impl FaultKind {
     }
 
     /// What it does to the links between members, if anything.
-    pub fn of_links(self) -> Option<LinkFault> {
+    pub fn link_fault(self) -> Option<LinkFault> {
         match self {
             Self::Cut => Some(LinkFault::Cut),
             Self::CutOneWay => Some(LinkFault::CutOneWay),
@@ -101,7 +101,7 @@ impl FaultKind {
     }
 
     /// What it does to a running server's disk, if anything.
-    pub fn of_disk(self) -> Option<DiskFault> {
+    pub fn disk_fault(self) -> Option<DiskFault> {
         match self {
             Self::SlowDisk(delay) => Some(DiskFault::Slow(delay)),
             Self::StalledDisk => Some(DiskFault::Stalled),

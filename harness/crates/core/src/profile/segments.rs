@@ -41,7 +41,7 @@ impl Profile {
     }
 
     /// Whether the load waits for the consumers before the phase at `index`, so that it inherits no backlog.
-    pub fn waits_before(&self, index: usize) -> bool {
+    pub(crate) fn waits_before(&self, index: usize) -> bool {
         let mut kinds = Vec::new();
         for phase in &self.phases[..=index] {
             kinds.push(PhaseKind {

@@ -25,7 +25,7 @@ pub(super) fn resolve_directory(name: &str, subject: &mut Table, base: &Path) {
 }
 
 /// Makes a subject's `server_file` relative to `base`.
-pub fn resolve_server_file(subject: &mut Table, base: &Path) {
+pub(crate) fn resolve_server_file(subject: &mut Table, base: &Path) {
     if let Some(Value::String(path)) = subject.get_mut(SERVER_FILE)
         && !path.is_empty()
     {

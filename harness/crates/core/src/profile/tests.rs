@@ -160,6 +160,37 @@ fn an_effective_profile_parses_to_itself() {
 }
 
 #[test]
+fn stored_profiles_keep_their_keys_in_order() {
+    use queuebench_queue::fields::names;
+    assert_eq!(
+        names::<Profile>().unwrap().join(" "),
+        "name description differences hold_highest_rate trials budget warm_up shards pacing pacing_slack \
+         pacing_slack_above stop_when_behind window drain_deadline workload consumer phase judge_growth gates user \
+         fault subjects"
+    );
+    assert_eq!(
+        names::<Workload>().unwrap().join(" "),
+        "payload message topics producers consumers groups partitions keys message_ids stamp trace"
+    );
+    assert_eq!(
+        names::<Phase>().unwrap().join(" "),
+        "name model rate arrivals in_flight duration measured drain_first consumers operation payload keys"
+    );
+}
+
+#[test]
+fn a_changed_workload_still_needs_one_kind_of_body() {
+    let mut both = Profile::parse(GOOD, "test").unwrap();
+    let mut neither = both.clone();
+    both.workload.message = Some(MessageSource::default());
+    neither.workload.payload = None;
+    for profile in [both, neither] {
+        let error = profile.check().unwrap_err().to_string();
+        assert!(error.contains("`workload` needs either `payload` or `message`"), "{error}");
+    }
+}
+
+#[test]
 fn a_profile_takes_the_spellings_of_the_flags() {
     let parse = |[payload, rate, work, duration, bandwidth]: [&str; 5]| {
         let text = format!(

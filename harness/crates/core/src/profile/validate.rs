@@ -165,6 +165,9 @@ fn producers_of_all_shards(profile: &Profile) -> u32 {
 /// Checks `workload.payload`, or the `workload.message` that a service has in its place.
 fn check_bodies(profile: &Profile, rules: &mut Rules) {
     let workload = &profile.workload;
+    // The parser refuses this too, but a program may have changed the fields since.
+    let has_exactly_one = workload.payload.is_some() != workload.message.is_some();
+    rules.require(has_exactly_one, &["workload"], "needs either `payload` or `message`");
     if let Some(problem) = payload_problem(workload.payload(), profile) {
         rules.refuse(&["workload", "payload"], &problem);
     }

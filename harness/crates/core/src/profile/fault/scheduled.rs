@@ -86,7 +86,7 @@ impl ScheduledFault {
     }
 
     /// Whether one member after the other stops and starts again.
-    pub fn is_rolling(&self) -> bool {
+    pub(crate) fn is_rolling(&self) -> bool {
         self.release().is_some() || self.is(FaultKind::RollingRestart)
     }
 
@@ -101,13 +101,13 @@ impl ScheduledFault {
     }
 
     /// What it does to the links between members, if anything.
-    pub fn of_links(&self) -> Option<LinkFault> {
-        self.action.basic_kind()?.of_links()
+    pub fn link_fault(&self) -> Option<LinkFault> {
+        self.action.basic_kind()?.link_fault()
     }
 
     /// What it does to a running server's disk, if anything.
-    pub fn of_disk(&self) -> Option<DiskFault> {
-        self.action.basic_kind()?.of_disk()
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        self.action.basic_kind()?.disk_fault()
     }
 
     /// Whether it needs proxies between the members. Disconnecting a container from its network can only isolate that
@@ -116,7 +116,7 @@ impl ScheduledFault {
         if self.is(FaultKind::Cut) {
             matches!(self.target, Some(FaultTarget::Minority | FaultTarget::Majority))
         } else {
-            self.of_links().is_some()
+            self.link_fault().is_some()
         }
     }
 
@@ -144,7 +144,7 @@ impl ScheduledFault {
     pub fn victims(&self, server: Server, count: usize, child: Option<&str>) -> usize {
         let is_of_other_child = self.child.is_some() && self.child.as_deref() != child;
         let is_of_other_server = self.release().is_some_and(|release| !server.takes_release(release));
-        let lacks_links = count == 1 && self.of_links().is_some();
+        let lacks_links = count == 1 && self.link_fault().is_some();
         if is_of_other_child || is_of_other_server || lacks_links || self.hits_client() || self.is_own() {
             return 0;
         }
