@@ -34,7 +34,6 @@ mod up;
 mod verify;
 mod whole_command;
 
-#[doc(hidden)]
 pub use bench_flags::BenchFlags;
 use verify::Verify;
 

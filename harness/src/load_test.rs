@@ -37,6 +37,7 @@ mod turn;
 pub(crate) use bench::run as run_benches;
 pub use broker::{Broker, BrokerBuilder};
 pub use error::{Error, ErrorKind};
+use own_subjects::NAME_CHARS_MAX;
 pub use report::Report;
 pub use subject_report::{PhaseReport, SubjectReport};
 use turn::Turn;
@@ -325,13 +326,7 @@ impl LoadTest {
         self.faults.push((name.clone(), function));
         let after = after.as_ref().to_owned();
         self.call("fault_with", move |request| {
-            let is_printable = !name.trim().is_empty() && !name.contains(char::is_control);
-            if !is_printable || name.chars().count() > own_subjects::NAME_CHARS_MAX {
-                return Err(format!(
-                    "{name:?} is no name; want 1 to {} characters on one line",
-                    own_subjects::NAME_CHARS_MAX
-                ));
-            }
+            check_name_of_fault(&name)?;
             let after = after.parse::<Span>().map_err(|error| error.to_string())?;
             caller(request).faults.push((name.clone(), after));
             Ok(())
@@ -594,6 +589,14 @@ fn add_flag(request: &mut Request, name: &str, value: impl AsRef<OsStr>) -> Resu
     flags::read_into(request, &[word]).map_err(|error| error.to_string())
 }
 
+fn check_name_of_fault(name: &str) -> Result<(), String> {
+    let is_printable = !name.trim().is_empty() && !name.contains(char::is_control);
+    if !is_printable || name.chars().count() > NAME_CHARS_MAX {
+        return Err(format!("{name:?} is no name; want 1 to {NAME_CHARS_MAX} characters on one line"));
+    }
+    Ok(())
+}
+
 /// The key of `KEY=VALUES`.
 fn swept_key(sweep: &str) -> &str {
     sweep.split('=').next().unwrap_or_default().trim()
@@ -603,5 +606,48 @@ impl fmt::Debug for LoadTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A flag may hold a password.
         f.debug_struct("LoadTest").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::envelope::Stamp;
+    use crate::run::experiment::{Experiment, Remarks};
+
+    fn resolve(test: &LoadTest) -> Experiment {
+        test.request(Path::new("unused")).unwrap().resolve(Remarks::IGNORED).unwrap()
+    }
+
+    fn nats() -> LoadTest {
+        LoadTest::new("same").backends(["nats"]).flags(["--via=native"])
+    }
+
+    #[test]
+    fn a_method_gives_the_load_and_the_command_of_its_flag() {
+        let by_methods =
+            nats().rate("9").rate("50").payload("2kb").consumers(3).trials(2).replicas(5).replicas(3);
+        let by_methods =
+            resolve(&by_methods.fault("kill-leader").fault("pause-leader").gate("*.delivery.lost==0"));
+        let flags = "--rate 50 --payload 2kb --consumers 3 --trials 2 --replicas 3 --faults kill-leader,pause-leader \
+                     --gate *.delivery.lost==0";
+        let by_flags = resolve(&nats().flags(flags.split(' ')));
+        assert_eq!(by_methods.profile, by_flags.profile);
+        assert_eq!(by_methods.command, by_flags.command);
+        let command = by_methods.command;
+        assert!(
+            command.contains("--faults kill-leader --faults pause-leader --replicas 3 --trials 2"),
+            "{command}"
+        );
+    }
+
+    #[test]
+    fn a_method_without_a_flag_sets_its_key() {
+        let profile =
+            resolve(&nats().profile("jobs").stamp_in_header().max_attempts(3).backoff("10ms")).profile;
+        assert_eq!(profile.workload.stamp, Stamp::Header);
+        let consumer = profile.consumer.unwrap();
+        assert_eq!(consumer.max_attempts, 3);
+        assert_eq!(consumer.backoff.0, Duration::from_millis(10));
     }
 }

@@ -34,14 +34,18 @@ pub(super) fn words_of_process() -> Vec<OsString> {
 pub(super) fn with_hint(mut error: clap::Error, program: &clap::Command, words: &[OsString]) -> clap::Error {
     let command =
         words.iter().skip(1).fold(program, |command, word| command.find_subcommand(word).unwrap_or(command));
-    let is_taken = |flag: &str| {
-        command.get_arguments().any(|it| it.get_long() == flag.strip_prefix("--") && !it.is_hide_set())
-    };
     let typed = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-    if let Some((_, ours)) = OTHER_FLAGS.iter().find(|(theirs, ours)| *theirs == typed && is_taken(ours)) {
+    if let Some((_, ours)) =
+        OTHER_FLAGS.iter().find(|(theirs, ours)| *theirs == typed && offers(command, ours))
+    {
         error.insert(ContextKind::SuggestedArg, ContextValue::String((*ours).to_owned()));
     }
     error
+}
+
+/// Whether the command's help lists `flag`, which has its dashes.
+fn offers(command: &clap::Command, flag: &str) -> bool {
+    command.get_arguments().any(|known| known.get_long() == flag.strip_prefix("--") && !known.is_hide_set())
 }
 
 /// A run that is named like `latest` or by its id lies in the usual folder, unless that path exists here.

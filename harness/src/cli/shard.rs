@@ -94,7 +94,9 @@ impl Shard {
             endpoint.metrics().begin_trial(&spec.subject, has_consumers(&spec), &spec.profile)
         });
         let send = |update: &Update| {
-            metrics.iter().for_each(|metrics| metrics.observe(0, update));
+            if let Some(metrics) = &metrics {
+                metrics.observe(0, update);
+            }
             shard::print_event(update);
         };
         shard::run(spec, shard, &self.out, coordination, &stop, &send)?;

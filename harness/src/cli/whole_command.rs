@@ -30,7 +30,9 @@ const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// The words of this process that give `command`. `None` if a user's program has made it of other words.
 pub(super) fn words_of(command: &flags::Command) -> Option<Vec<OsString>> {
     let words = super::guesses::words_of_process();
-    (format!("{:?}", parse(&words).ok()?) == format!("{command:?}")).then(|| without_data_dir(words))
+    // The flags' types have no equality, but `Debug` shows all of their values.
+    let is_same = format!("{:?}", parse(&words).ok()?) == format!("{command:?}");
+    if is_same { Some(without_data_dir(words)) } else { None }
 }
 
 /// That folder is the runner's, and the other machine starts no server.
@@ -58,7 +60,7 @@ fn parse(words: &[OsString]) -> anyhow::Result<flags::Command> {
 pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exit> {
     let runtime = runtime()?;
     // The pod lives as long as this connection, also while it has no agent.
-    let mut pod = is_in_pod.then(|| runtime.block_on(pod::join())).transpose()?;
+    let mut pod = if is_in_pod { Some(runtime.block_on(pod::join())?) } else { None };
     let told_to_end = runtime.block_on(async { stop_on_signal() });
     let stop = told_to_end.child_token();
     let measured = resolve(folder).and_then(|experiment| {

@@ -73,12 +73,8 @@ pub(crate) struct CurveTask {
 }
 
 impl CurveTask {
-    /// `None` for a profile without phases.
+    /// The curve with the messages of the profile's typical phase. `None` for a profile without phases.
     pub(crate) fn for_profile(profile: &Profile) -> Option<Self> {
-        let own_work = profile
-            .consumer
-            .as_ref()
-            .map(|consumer| consumer.work.mean() + consumer.delay.0 + consumer.backoff.0);
         let typical = typical_phase(profile)?;
         let phase = Phase {
             name: PHASE.to_owned(),
@@ -90,17 +86,12 @@ impl CurveTask {
             consumers: Consumers::Running,
             ..typical.clone()
         };
-        let mut task = Self {
-            phase,
-            first_per_s: FIRST_PER_S,
-            step: own_work.unwrap_or_default().saturating_mul(STEP_TURNS_MIN).clamp(STEP_MIN, STEP_MAX),
+        let time_for_a_message = match &profile.consumer {
+            Some(consumer) => consumer.work.mean() + consumer.delay.0 + consumer.backoff.0,
+            None => Duration::ZERO,
         };
-        let lowest =
-            profile.phases.iter().filter_map(|phase| task.rate_if_like_a_step(phase)).reduce(f64::min);
-        let of_workers =
-            settled(profile).worker_limit_per_s().map_or(f64::MAX, |limit| limit * FIRST_SHARE_OF_WORKERS);
-        task.first_per_s = coarse_up_to(lowest.unwrap_or(FIRST_PER_S).min(of_workers).min(FIRST_MAX_PER_S));
-        Some(task)
+        let step = time_for_a_message.saturating_mul(STEP_TURNS_MIN).clamp(STEP_MIN, STEP_MAX);
+        Some(Self { first_per_s: first_rate_per_s(profile, &phase), phase, step })
     }
 
     /// Makes the steps long enough to show whether these services keep up. A group's commits may be 5 s apart.
@@ -117,19 +108,6 @@ impl CurveTask {
         &self.phase
     }
 
-    /// The rate of a measured phase that differs from a step only in its name, length and constant rate.
-    fn rate_if_like_a_step(&self, phase: &Phase) -> Option<f64> {
-        let Some(RateShape::Constant(rate)) = phase.rate else { return None };
-        let as_step = Phase {
-            name: PHASE.to_owned(),
-            rate: self.phase.rate.clone(),
-            duration: self.phase.duration,
-            drain_first: false,
-            ..phase.clone()
-        };
-        if as_step == self.phase && !phase.only_consumes() { Some(rate.get()) } else { None }
-    }
-
     /// The length of a step at this rate.
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
         Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
@@ -144,19 +122,45 @@ impl CurveTask {
     pub(crate) fn climb(&self, base: &Profile, rates_per_s: &[f64]) -> Profile {
         let mut profile =
             with_only_phase(&settled(base), self.phase.clone(), Some(rates_per_s[0]), self.step);
+        // The warm-up stays, and the measured phase gives way to one copy for each rate.
         let like = profile.phases.pop().expect("it has the phase itself");
-        profile.phases.extend(rates_per_s.iter().map(|per_s| Phase {
-            name: format!("{PHASE}-{per_s}"),
-            rate: Some(RateShape::Constant(Rate::per_second(*per_s))),
-            duration: Span(self.step_at(*per_s)),
-            ..like.clone()
-        }));
+        for per_s in rates_per_s {
+            profile.phases.push(Phase {
+                name: format!("{PHASE}-{per_s}"),
+                rate: Some(RateShape::Constant(Rate::per_second(*per_s))),
+                duration: Span(self.step_at(*per_s)),
+                ..like.clone()
+            });
+        }
         // The last step may be three times too fast.
         profile.drain_deadline.0 = profile.drain_deadline.0.max(self.step_at(rates_per_s[0]) * 4);
         profile.drain_before_each_phase();
         profile.stop_when_behind = profile.shards == 1;
         profile
     }
+}
+
+/// Where a curve begins: at the lowest rate at which the profile itself sends the messages of `step`, unless that is too high.
+fn first_rate_per_s(profile: &Profile, step: &Phase) -> f64 {
+    let own_rates = profile.phases.iter().filter_map(|phase| rate_if_like_step(phase, step));
+    let mut first_per_s = own_rates.reduce(f64::min).unwrap_or(FIRST_PER_S).min(FIRST_MAX_PER_S);
+    if let Some(limit_per_s) = settled(profile).worker_limit_per_s() {
+        first_per_s = first_per_s.min(limit_per_s * FIRST_SHARE_OF_WORKERS);
+    }
+    coarse_up_to(first_per_s)
+}
+
+/// The rate of a measured phase that differs from `step` only in its name, length and constant rate.
+fn rate_if_like_step(phase: &Phase, step: &Phase) -> Option<f64> {
+    let Some(RateShape::Constant(rate)) = phase.rate else { return None };
+    let as_step = Phase {
+        name: PHASE.to_owned(),
+        rate: step.rate.clone(),
+        duration: step.duration,
+        drain_first: false,
+        ..phase.clone()
+    };
+    if as_step == *step && !phase.only_consumes() { Some(rate.get()) } else { None }
 }
 
 /// The name and the rate of each step of a climb.

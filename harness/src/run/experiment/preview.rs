@@ -146,6 +146,7 @@ pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
 /// Names a run that gives a first impression sooner.
 fn shorter(experiment: &Experiment, round: Duration) -> Option<String> {
     let points = &experiment.points;
+    // The full profiles `kv` and `pipeline` have the name of their comparison, and a short twin.
     let steady = format!("{}-steady", experiment.compared);
     if experiment.profile.name == experiment.compared
         && let Some(text) = builtin::text(&steady)
@@ -161,10 +162,12 @@ fn shorter(experiment: &Experiment, round: Duration) -> Option<String> {
     Some(format!("for a first look, `--trials 1` takes about {}", rough(round)))
 }
 
+/// `each` times `count`, without an overflow.
 fn times(each: Duration, count: usize) -> Duration {
     each.saturating_mul(count.try_into().unwrap_or(u32::MAX))
 }
 
+/// The load, the time that the workers need to catch up, and the overhead.
 fn trial_length(profile: &Profile) -> Duration {
     profile.planned_duration() + time_behind(profile).min(profile.drain_deadline.0) + TRIAL_OVERHEAD
 }
@@ -179,6 +182,7 @@ fn connecting_time(point: &Point) -> Duration {
     able(point).iter().map(|subject| subject.connecting_time(&point.profile)).sum()
 }
 
+/// About how long the curve of all its subjects takes; zero without a curve.
 fn curve_length(point: &Point) -> Duration {
     let step = point.curve.as_ref().map_or(Duration::ZERO, |curve| curve.step_at(curve.first_per_s));
     times(step, USUAL_STEPS * able(point).len())
@@ -318,6 +322,7 @@ pub(crate) fn between(least: Duration, most: Duration) -> String {
     } else if low == high {
         format!("about {high}")
     } else {
+        // `4 min to 6 min` becomes `4 to 6 min`.
         let shared_unit = high.split_once(' ').and_then(|(_, unit)| low.strip_suffix(unit));
         format!("about {} to {high}", shared_unit.unwrap_or(&low).trim_end())
     }

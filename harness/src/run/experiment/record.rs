@@ -14,6 +14,7 @@ pub(crate) fn visible_settings(config: &Value) -> Settings {
     const QUEUE_NAMES: [&str; 5] = ["stream", "subject", "topic", "table", "exchange"];
     let mut config = config.clone();
     secrets::hide(&mut config);
+    // The settings of its kind of client, and the keys among them that are not shown.
     let (table, left_out): (Value, &[&str]) = match ClientSettings::from_json(&config) {
         Ok(ClientSettings::Program(program)) => return program.shown().collect(),
         Ok(ClientSettings::Store { config, .. }) => (json!(config), &["prefix", "endpoints"]),

@@ -102,11 +102,14 @@ fn names_secret(name: &str) -> bool {
 /// Where the word at `start` ends, with the character that ends it. A secret goes on through quotes and escapes.
 fn end_of_piece(text: &str, start: usize) -> usize {
     let mut is_secret = false;
+    // The end of the quoted or escaped part of a secret, within which nothing ends the word.
     let mut skip_to = start;
     for (offset, c) in text[start..].char_indices() {
         let at = start + offset;
+        if at < skip_to {
+            continue;
+        }
         match c {
-            _ if at < skip_to => {}
             '=' if !is_secret => is_secret = names_secret(&text[start..at]),
             '\\' if is_secret && text[at + 1..].starts_with(' ') => skip_to = at + 2,
             '\'' | '"' if is_secret => skip_to = end_of_quotes(text, at, c).unwrap_or(at),

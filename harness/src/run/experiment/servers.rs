@@ -168,9 +168,13 @@ fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<
         let kind = subject.backend.traits().replicas;
         if kind == Replicas::Nodes {
             set_nodes(subject, replicas, remarks);
-        } else if replicas == 1 && kind != Replicas::Members {
-            // Only a store has more than one by default.
-        } else if subject.backend.takes_replicas() {
+            continue;
+        }
+        // Only a store has more than one by default.
+        if replicas == 1 && kind != Replicas::Members {
+            continue;
+        }
+        if subject.backend.takes_replicas() {
             subject.overrides.entry("replicas").or_insert(replicas.into());
         } else {
             remarks.warn(&format!("--replicas does not apply to {}", subject.name));

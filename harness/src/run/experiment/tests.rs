@@ -86,6 +86,14 @@ fn refusal(flags: &str) -> String {
 }
 
 #[test]
+fn every_flag_of_the_table_sets_a_key() {
+    let profile = crate::profile::Profile::load("steady", |_| ()).unwrap();
+    for flag in super::key_flags::KEY_FLAGS {
+        assert!(super::key::Key::find(flag.key, &profile, &[]).is_ok(), "{}", flag.key);
+    }
+}
+
+#[test]
 fn a_flag_a_set_key_and_a_swept_key_give_the_same_load() {
     let load = |key: &str| {
         let experiment = resolve(&format!("--backends memory --rate 50 --work 20ms --trials 2 {key}"));

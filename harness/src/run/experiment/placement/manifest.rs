@@ -37,18 +37,7 @@ impl JobOptions<'_> {
                 .await
                 .with_context(|| format!("--pod-template {}", file.display()))?;
         }
-        let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
-        match containers.filter(|it| it["image"].is_null()).find_map(|it| it["name"].as_str()) {
-            Some(CONTAINER) => {
-                anyhow::bail!("--on kubernetes needs --image: an image with this version of queuebench")
-            }
-            Some(other) => {
-                anyhow::bail!(
-                    "--pod-template: container `{other}` has no image; queuebench's container is named `{CONTAINER}`"
-                )
-            }
-            None => {}
-        }
+        check_images(&pod)?;
         let mut job = json!({
             "apiVersion": "batch/v1",
             "kind": "Job",
@@ -116,7 +105,22 @@ impl JobOptions<'_> {
     }
 }
 
-/// `kubectl` knows by which key each list of a pod merges.
+/// Refuses a pod that has a container without an image.
+fn check_images(pod: &Value) -> anyhow::Result<()> {
+    let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    let mut without_image = containers.filter(|container| container["image"].is_null());
+    match without_image.find_map(|container| container["name"].as_str()) {
+        Some(CONTAINER) => {
+            anyhow::bail!("--on kubernetes needs --image: an image with this version of queuebench")
+        }
+        Some(other) => anyhow::bail!(
+            "--pod-template: container `{other}` has no image; queuebench's container is named `{CONTAINER}`"
+        ),
+        None => Ok(()),
+    }
+}
+
+/// The pod with the template in `file` merged over it. `kubectl` knows by which key each list of a pod merges.
 async fn patched(pod: &Value, file: &Path, kubectl: &Kubectl) -> anyhow::Result<Value> {
     let patch = format!("--patch-file={}", file.display());
     let patched = kubectl.json(&["patch", "--local", "--filename=-", &patch], Some(pod)).await?;
