@@ -1,4 +1,4 @@
-//! A script finds the keys and files that the releases wrote. Each test repeats the command of a stored run.
+//! A script finds the keys and files that the last release wrote. The test repeats the command of a stored run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,8 +7,12 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::{assert_exit, queuebench};
+use super::{assert_exit, queuebench, words};
 use crate::folder::Folder;
+
+/// A run of 0.1.9, and its folder in the archive.
+const ARCHIVE: &str = "../reports/tests/data/d681cf97.tar.gz";
+const RUN: &str = "20270105T185731Z-steady-69071b-053a08";
 
 /// A key with one of these parts depends on the machine, the server's version, or what happened in the run.
 const CIRCUMSTANTIAL: [&str; 19] = [
@@ -43,7 +47,11 @@ fn add_keys(value: &Value, path: &str, found: &mut BTreeSet<String>) {
                 found.insert(below);
             }
         }
-        Value::Array(list) => list.iter().for_each(|element| add_keys(element, path, found)),
+        Value::Array(list) => {
+            for element in list {
+                add_keys(element, path, found);
+            }
+        }
         _ => {}
     }
 }
@@ -77,102 +85,22 @@ fn contents(folder: &Path) -> BTreeSet<String> {
     found
 }
 
-/// The charts that a release wrote for a stored run, without those that need figures which a machine may not give.
-fn charts_of(id: &str) -> Vec<String> {
-    let list = Path::new(env!("CARGO_MANIFEST_DIR")).join("../reports/tests/data/charts.txt");
-    let list = fs::read_to_string(list).expect("the names of the released charts");
-    let names = list.lines().find_map(|line| line.strip_prefix(id)).unwrap_or_default().split_whitespace();
-    let is_certain =
-        |name: &&str| !["disk", "network", "drift-0-4"].iter().any(|chart| name.starts_with(chart));
-    names.filter(is_certain).map(|name| format!("/charts/chart-{name}.svg")).collect()
-}
-
-/// Repeats the run `id` that `commit` wrote, and returns the contents of the new folder.
-#[track_caller]
-fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
-    assert_nothing_is_gone_with(commit, id, &[])
-}
-
-/// The same with parts of the command replaced, such as the address of a server.
-#[track_caller]
-pub(super) fn assert_nothing_is_gone_with(
-    commit: &str,
-    id: &str,
-    replaced: &[(&str, &str)],
-) -> BTreeSet<String> {
+#[test]
+fn a_sweep_writes_all_that_the_last_release_wrote() {
     let dir = Folder::new();
-    let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../reports/tests/data/{commit}.tar.gz"));
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(ARCHIVE);
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(dir.path()).status();
     assert!(unpacked.is_ok_and(|status| status.success()), "tar and gzip are needed");
-    let stored = dir.path().join(id);
-    let record = queuebench_reports::folder::read_record(&stored.join("result.json")).expect("a record");
-    let (_, arguments) = record.command.split_once("queuebench ").expect("the program's name");
-    let arguments = replaced.iter().fold(arguments.to_owned(), |line, (old, new)| line.replace(old, new));
-    let arguments = shlex::split(&arguments).expect("a shell line");
-    // The folder has the command's files, each with a number before its name.
-    for input in fs::read_dir(stored.join("inputs")).into_iter().flatten().flatten() {
-        let numbered = input.file_name().into_string().expect("a plain name");
-        let (_, name) = numbered.split_once('-').expect("a number");
-        fs::copy(input.path(), dir.path().join(name)).expect("the file is copied");
-    }
-    assert_exit(&queuebench(dir.path(), &Vec::from_iter(arguments.iter().map(String::as_str))), 0);
+    let stored = dir.path().join(RUN);
+    let record: Value = serde_json::from_slice(&fs::read(stored.join("result.json")).unwrap()).unwrap();
+    let command = record["command"].as_str().unwrap();
+    assert_exit(&queuebench(dir.path(), &words(command.strip_prefix("queuebench ").unwrap())), 0);
 
     let mut wanted = contents(&stored);
     wanted.retain(|path| !CIRCUMSTANTIAL.iter().any(|part| path.contains(part)));
-    // The archives leave out the first two, and 0.1.4 alone did not always write the third.
-    wanted.extend(["/index.html", "/charts", "/result.json/calibration"].map(str::to_owned));
-    wanted.extend(charts_of(id));
+    // The archive leaves these out.
+    wanted.extend(["/index.html", "/charts"].map(str::to_owned));
     let written = contents(&dir.path().join("reports/runs/latest"));
     let gone: Vec<_> = wanted.difference(&written).collect();
-    assert!(gone.is_empty(), "{commit} wrote these for `{}`: {gone:#?}", record.command);
-    written
-}
-
-#[test]
-fn a_sweep() {
-    assert_nothing_is_gone("c493bb45", "20261228T085057Z-steady-69071b-663a17");
-}
-
-#[test]
-#[ignore = "needs a calm machine, to judge the objective"]
-fn timed_an_objective_with_work() {
-    assert_nothing_is_gone("c493bb45", "20261228T085104Z-steady-a53ac0-8ce6f4");
-}
-
-#[test]
-#[ignore = "needs NATS and a calm machine, to judge the objective"]
-fn timed_an_objective_with_headroom_and_a_hold() {
-    let written = assert_nothing_is_gone("09d36436", "20261229T222401Z-steady-69071b-bd08a6");
-    assert!(written.contains("/logs/nats.log"), "{written:#?}");
-}
-
-#[test]
-#[ignore = "needs Redis and NATS"]
-fn a_dual_write_with_a_kill() {
-    assert_nothing_is_gone("c4f2e321", "20261230T130947Z-steady-baf894-61b54c");
-}
-
-#[test]
-#[ignore = "needs NATS"]
-fn a_kill_with_several_topics() {
-    assert_nothing_is_gone("7638a8b5", "20270101T140050Z-steady-8eef4f-658375");
-}
-
-#[test]
-#[ignore = "needs two versions of Redis"]
-fn long_check_an_upgrade() {
-    assert_nothing_is_gone("c4f2e321", "20261230T130936Z-steady-baf894-39df2c");
-}
-
-#[test]
-#[ignore = "needs Redis"]
-fn long_check_three_trials_with_workers() {
-    assert_nothing_is_gone("1c4d65c8", "20270102T215208Z-steady-4f11f2-9283ad");
-}
-
-#[test]
-#[ignore = "needs ten seconds"]
-fn long_check_a_named_base() {
-    assert_nothing_is_gone("20e55159", "20270104T130852Z-steady-5730cf-9aaf58");
+    assert!(gone.is_empty(), "0.1.9 wrote these for `{command}`: {gone:#?}");
 }

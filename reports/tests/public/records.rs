@@ -123,6 +123,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         ("7638a8b5", ["nats was unavailable for 2.6 s", "kv and etcd compared"]),
         ("1c4d65c8", ["billing meets end to end p99", "billing does not keep up with 150 messages/s"]),
         ("20e55159", ["main · memory under load", "redis was unavailable for 2 s from 13:09:31 UTC"]),
+        ("d681cf97", ["sweep of consumers", "memory goes from 3.20 ms at 1 to 3.70 ms at 2"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/{commit}.tar.gz"));

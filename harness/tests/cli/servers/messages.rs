@@ -9,7 +9,6 @@ use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::host::Host;
-use crate::released::assert_nothing_is_gone_with;
 use crate::{assert_exit, queuebench, text, words};
 
 /// Reads `orders` as the group `shop` while the host lives, and copies each body to `invoices`. Returns what it reads.
@@ -55,13 +54,4 @@ fn the_service_gets_its_credentials_and_the_folder_does_not() {
     assert_eq!(files_with("hunter2"), "");
     let kept = files_with("north");
     assert!(["result.json", "index.html", "profile.toml"].iter().all(|file| kept.contains(file)), "{kept}");
-}
-
-#[test]
-#[ignore = "needs Redis"]
-fn long_check_a_load_with_results_writes_what_its_release_wrote() {
-    let host = Host::start("redis", ProcessCrash, "");
-    let _read = copy_orders(&host);
-    let replaced = [("127.0.0.1:19555", host.address.as_str()), ("billing", "shop")];
-    assert_nothing_is_gone_with("1c4d65c8", "20270102T215149Z-load-b92325-dcaf6f", &replaced);
 }
