@@ -146,10 +146,10 @@ pub mod internal {
     }
 
     pub mod merge {
-        pub use crate::merge::*;
+        pub use crate::merge::Merged;
     }
 
     pub mod shard {
-        pub use crate::shard::*;
+        pub use crate::shard::{RECORD_FILE, ShardOutput, read, write};
     }
 }

@@ -39,30 +39,30 @@ pub use queuebench_harness::shard_output::ShardOutput;
 /// All that a shard needs to know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ShardSpec {
+pub(crate) struct ShardSpec {
     /// The subject's name.
-    pub subject: String,
+    pub(crate) subject: String,
     /// Its queue's settings, as [`ClientSettings`] reads them.
-    pub config: serde_json::Value,
+    pub(crate) config: serde_json::Value,
     /// The load.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// The seed of payloads, keys and arrivals.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The round, from 0.
-    pub index: u32,
+    pub(crate) index: u32,
     /// Place in the order of the round, from 0.
-    pub position: u32,
+    pub(crate) position: u32,
     /// The id that every message of the trial carries.
-    pub trial_id: u64,
+    pub(crate) trial_id: u64,
     /// Whether messages carry ids.
-    pub message_ids: MessageIds,
+    pub(crate) message_ids: MessageIds,
     /// Whether the subject runs inside the shard's process.
-    pub embedded: bool,
+    pub(crate) embedded: bool,
 }
 
 impl ShardSpec {
     /// The first trial of a subject whose settings [`configure`](crate::subject::configure) made.
-    pub fn new(
+    pub(crate) fn new(
         request: &SubjectRequest,
         config: serde_json::Value,
         mut profile: Profile,
@@ -89,7 +89,7 @@ impl ShardSpec {
 /// The file name of a shard's record and ledger.
 pub const RECORD_FILE: &str = "trial.json";
 /// The file name of a shard's histograms.
-pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
+pub(crate) const HISTOGRAMS_FILE: &str = "histograms.hlog";
 
 /// A line on the standard input of a shard that is coordinated, or whose load is extended.
 #[derive(Debug, Serialize, Deserialize)]
@@ -131,7 +131,7 @@ pub(crate) fn run(
     let Coordination { orders, clocks, has_runner, load_end, user_code } = coordination;
     let is_coordinated = orders.is_some();
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, shard)?);
-    let origin = if has_runner { None } else { Some(Origin::of(&spec, is_coordinated)?) };
+    let origin = if has_runner { None } else { Some(Origin::from_spec(&spec, is_coordinated)?) };
     let mut profile = spec.profile.with_final_reader();
     // Measuring the default must not delay the first phase.
     profile.fix_pacing_slack();

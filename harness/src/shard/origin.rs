@@ -33,20 +33,16 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn of(spec: &ShardSpec, coordinated: bool) -> anyhow::Result<Self> {
-        let (mut load, mut profile) = (Xxh3::new(), spec.profile.clone());
-        for (path, limit) in files_of(&mut profile) {
-            hash_file(&std::mem::take(path), limit, &mut load)?;
-        }
-        load.update(&serde_json::to_vec(&(profile, spec.message_ids))?);
-        let backend = spec.config.as_str().or_else(|| Some(spec.config.as_object()?.keys().next()?));
+    /// The origin of a shard that runs `spec` on this machine, and begins now.
+    pub(super) fn from_spec(spec: &ShardSpec, coordinated: bool) -> anyhow::Result<Self> {
+        let load = hash_load(spec)?;
         Ok(Self {
-            backend: backend.unwrap_or_default().to_owned(),
+            backend: backend_name(&spec.config).to_owned(),
             embedded: spec.embedded,
             settings: visible_settings(&spec.config),
             profile: secrets::shown(&spec.profile)?,
             seed: spec.seed,
-            load: load.digest(),
+            load,
             environment: environment::of_machine(),
             started_at: Timestamp::now(),
             coordinated,
@@ -54,28 +50,55 @@ impl Origin {
     }
 }
 
+/// A client's settings are the name of its backend, or a table whose one key is that name.
+fn backend_name(config: &Value) -> &str {
+    match config {
+        Value::String(name) => name,
+        Value::Object(table) => table.keys().next().map_or("", String::as_str),
+        _ => "",
+    }
+}
+
+/// Hashes the profile with the content of each file in place of its path, which may differ between machines.
+fn hash_load(spec: &ShardSpec) -> anyhow::Result<u64> {
+    let mut hash = Xxh3::new();
+    let mut profile = spec.profile.clone();
+    for (path, limit) in files_of(&mut profile) {
+        hash_file(path, limit, &mut hash)?;
+        path.clear();
+    }
+    hash.update(&serde_json::to_vec(&(profile, spec.message_ids))?);
+    Ok(hash.digest())
+}
+
+/// Adds the first `limit` bytes of a file to `hash`.
 fn hash_file(path: &Path, limit: u64, hash: &mut Xxh3) -> std::io::Result<()> {
     // A device such as /dev/urandom differs at each read.
-    if path.is_file() {
-        let mut file = BufReader::new(std::fs::File::open(path)?.take(limit));
-        while let length @ 1.. = file.fill_buf()?.len() {
-            hash.update(file.buffer());
-            file.consume(length);
-        }
+    if !path.is_file() {
+        return Ok(());
     }
-    Ok(())
+    let mut file = BufReader::new(std::fs::File::open(path)?.take(limit));
+    loop {
+        let bytes = file.fill_buf()?;
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        hash.update(bytes);
+        let length = bytes.len();
+        file.consume(length);
+    }
 }
 
 /// The files that a plan reads, each with the most bytes that it takes.
 pub(crate) fn files_of(profile: &mut Profile) -> impl Iterator<Item = (&mut PathBuf, u64)> {
     let of_phases = profile.phases.iter().filter_map(|phase| phase.payload.as_ref());
     let of_users = profile.users.iter().filter_map(|user| user.payload.as_ref());
-    let limit = |payload: &Payload| match payload {
-        Payload::File { size, .. } => Some(size.map_or(u64::MAX, |size| size.0)),
-        _ => None,
-    };
-    // The payloads come first, and in this order.
-    let limits =
-        Vec::from_iter(of_phases.chain(of_users).chain([profile.workload.payload()]).filter_map(limit));
+    // Among the input files, those of the payloads come first, and in this order. All others are read whole.
+    let mut limits = Vec::new();
+    for payload in of_phases.chain(of_users).chain([profile.workload.payload()]) {
+        if let Payload::File { size, .. } = payload {
+            limits.push(size.map_or(u64::MAX, |size| size.0));
+        }
+    }
     profile.input_files_mut().into_iter().zip(limits.into_iter().chain(std::iter::repeat(u64::MAX)))
 }
