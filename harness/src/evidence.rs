@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use jiff::Timestamp;
-use queuebench_model::compat;
+use queuebench_model::format;
 use serde_json::json;
 
 use crate::plan::Plan;
@@ -35,7 +35,7 @@ pub(crate) fn write(
         "load_began_at": began,
         "messages": evidence.stretches.iter().map(|stretch| stretch.count).sum::<u64>(),
         "listed": messages.len(),
-        "faults": Vec::from_iter(trial.faults.iter().cloned().map(compat::Fault::from)),
+        "faults": Vec::from_iter(trial.faults.iter().cloned().map(format::Fault::from)),
         "server_settings": result.server_settings,
     });
     let mut text = format!("{head}\n");

@@ -1,16 +1,15 @@
 //! Merges the results of a trial's shards into one, with one shard's results in memory at a time.
 //!
 //! Ledgers are merged before they are judged, so a message that one shard sent and another received is not lost.
-//! Phases, histograms and series are merged like the shards of a run ([`queuebench_reports::merge`]).
+//! `Trial::absorb` has the rules for phases and series.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use queuebench_model::histograms::Histograms;
+use queuebench_model::histograms::{Histograms, Key};
 use queuebench_model::{Provisioner, Subject};
 use queuebench_queue::service::Gap;
-use queuebench_reports::conclusion::merge::{MergeError, window_bound};
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use crate::evidence;
@@ -160,7 +159,11 @@ impl Merged {
     fn add(&mut self, mut shard: Self) -> anyhow::Result<()> {
         for (number, one) in [(1, &*self), (2, &shard)] {
             if let Some(key) = one.result.trial.missing_histogram(&one.result.subject, &one.histograms) {
-                return Err(MergeError::no_histogram(number, key).into());
+                let Key { subject, trial, phase, kind } = key;
+                bail!(
+                    "shard {number} has no {kind} histogram of {subject}, trial {trial}, phase {phase}; its percentiles cannot \
+                     be merged"
+                );
             }
         }
         self.histograms.merge(&shard.histograms)?;
@@ -175,7 +178,9 @@ impl Merged {
         whole.started_ns = whole.started_ns.min(shard.result.started_ns);
         whole.partial |= shard.result.partial;
         if !whole.trial.series.windows.is_empty() {
-            self.warn(WarningCode::WindowPercentilesAreUpperBounds, window_bound().text);
+            let text = "Percentiles over time are the highest of the shards in each window, an upper bound; all others \
+                        come from merged histograms.";
+            self.warn(WarningCode::WindowPercentilesAreUpperBounds, text.to_owned());
         }
         self.add_origin(shard.origin);
         Ok(())

@@ -25,7 +25,6 @@ mod jobs;
 pub(crate) mod limit;
 mod main_change;
 pub(crate) mod main_figures;
-pub mod merge;
 pub(crate) mod objective;
 mod own_choice;
 pub(crate) mod parts;
@@ -124,13 +123,13 @@ pub enum Ending {
 
 impl Conclusion {
     /// Of a run that is no sweep. Its statistics must be filled in.
-    pub fn of(run: &Run) -> Self {
+    pub fn from_run(run: &Run) -> Self {
         Self::of_run(run, &VerdictTable::from_run(run), Vec::new())
     }
 
     #[cfg(test)]
     pub(crate) fn of_record(record: &crate::record::Run) -> Self {
-        Self::of(&Run::decode(record))
+        Self::from_run(&Run::decode(record))
     }
 
     fn of_run(whole: &Run, table: &VerdictTable, points: Vec<Self>) -> Self {

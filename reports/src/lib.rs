@@ -75,11 +75,6 @@ pub mod history {
     };
 }
 
-/// Joins the records of the shards of one run.
-pub mod merge {
-    pub use crate::conclusion::merge::{MergeError, WINDOW_BOUND, merge};
-}
-
 pub mod change {
     pub use crate::{
         entry::since,

@@ -17,7 +17,7 @@ pub use queuebench_model::{
     Backlog, Capacity, CapacityLimit, CapacitySearch, Delivery, DeliveryVerdict, Durability, Failover,
     Interval, Latency, LoadVerdict, Model, Outcome, PhaseSummary, Probe, ProbeKind, Promise, Provisioner,
     Series, Settings, Window,
-    compat::{Fault, Phase, Resources, Subject, Trial, Usage},
+    format::{Fault, Phase, Resources, Subject, Trial, Usage},
 };
 
 /// The `format` of records that this version writes.

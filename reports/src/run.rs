@@ -1,7 +1,7 @@
 //! A whole run, as the runner builds it and all later steps read it. Its subjects and trials are those of
 //! `queuebench-model`.
 //!
-//! These types can gain a field at any time. `compat` converts them to and from the released [`record`](crate::record).
+//! `format` converts these types to and from the stored [`record`](crate::record).
 
 use queuebench_model::{CapacitySearch, Model, PacingFacts, Phase, Subject, Trial};
 
@@ -11,8 +11,8 @@ use crate::{
 };
 
 mod capacity;
-mod compat;
 mod counted;
+mod format;
 mod kind;
 mod name;
 mod pacing;

@@ -15,9 +15,7 @@ use queuebench_faults::{Links, MemberLinks};
 use crate::install::Program;
 use crate::machine::{Port, Ports};
 use crate::recipe::{Endpoint, Entry, Members, Membership, Peer};
-use crate::request::{
-    ContainerNetwork, External, FaultError, Needs, Request, Server, StartError, StartOptions, Via,
-};
+use crate::request::{ContainerNetwork, External, FaultError, Server, StartError, StartOptions, Via};
 use crate::running::Running;
 use crate::running::start::{
     PORT_ATTEMPTS, connect, free_port, sweep_for, swept_engine, with_first_available,
@@ -43,7 +41,7 @@ pub struct Cluster {
     peers: Vec<Peer>,
     /// How the members were started, for adding more; `None` for an external cluster.
     provisioning: Option<Provisioning>,
-    options: Request,
+    options: StartOptions,
     /// The number of the next member; numbers are never reused.
     next: usize,
 }
@@ -210,21 +208,7 @@ pub fn start_cluster(
     nodes: usize,
     options: &StartOptions,
 ) -> LocalBoxFuture<'_, Result<Cluster, StartError>> {
-    start_cluster_with(backend, nodes, options, Needs::default())
-}
-
-/// As [`start_cluster`], with members that are sized for `needs`.
-///
-/// # Errors
-/// As [`start_cluster`].
-pub fn start_cluster_with(
-    backend: Server,
-    nodes: usize,
-    options: &StartOptions,
-    needs: Needs,
-) -> LocalBoxFuture<'_, Result<Cluster, StartError>> {
     Box::pin(async move {
-        let options = &Request { options: options.clone(), needs };
         let forms_cluster = |server: &Server| server.has_members() || server.has_replicas();
         if !forms_cluster(&backend) {
             let clusters = Server::ALL.into_iter().filter(forms_cluster).map(Server::name);
@@ -276,7 +260,7 @@ pub fn start_cluster_with(
 async fn connect_external(
     backend: Server,
     external: &External,
-    options: &Request,
+    options: &StartOptions,
 ) -> Result<Cluster, StartError> {
     let addresses = external.address.split(',').map(|address| address.trim().trim_start_matches("http://"));
     let each = addresses.filter(|address| !address.is_empty()).map(|address| {
@@ -292,7 +276,7 @@ async fn start_on(
     provisioning: Provisioning,
     backend: Server,
     nodes: usize,
-    options: &Request,
+    options: &StartOptions,
 ) -> Result<Cluster, StartError> {
     let mut attempt = 1;
     let (members, peers) = loop {
@@ -311,7 +295,7 @@ async fn start_members(
     provisioning: &Provisioning,
     backend: Server,
     nodes: usize,
-    options: &Request,
+    options: &StartOptions,
 ) -> Result<(Vec<Running>, Vec<Peer>), StartError> {
     let id = rand::random();
     let plans = join_all(
@@ -376,18 +360,17 @@ impl MemberPlan {
         self,
         provisioning: &Provisioning,
         backend: Server,
-        options: &Request,
+        options: &StartOptions,
         peers: &[Peer],
         entry: Entry,
     ) -> Result<Running, StartError> {
         let name = options.name.as_deref().unwrap_or(backend.name());
-        let of_member = StartOptions {
+        let options = StartOptions {
             name: Some(format!("{name}-{}", self.peer.number)),
             data_dir: None,
             port: None,
-            ..options.options.clone()
+            ..options.clone()
         };
-        let options = Request { options: of_member, needs: options.needs.clone() };
         let others: Vec<_> = peers.iter().filter(|peer| **peer != self.peer).cloned().collect();
         let mut detours = Vec::new();
         if let Provisioning::Native { links: Some(links), .. } = provisioning

@@ -58,7 +58,7 @@ mod servers;
 mod ways;
 
 pub use catalog::Release;
-pub use cluster::{Cluster, start_cluster, start_cluster_with};
+pub use cluster::{Cluster, start_cluster};
 pub use install::Availability;
 pub use machine::{Cgroup, Cores, show_logs, show_logs_if_panicking};
 pub use machine::{Port, Service, ServiceError, ServiceSpec, Storage};
@@ -75,7 +75,7 @@ pub use request::{
 pub use running::Running;
 pub use running::extension::{Extension, install_pgmq};
 pub use running::missing::missing_tools;
-pub use running::start::{prepare, prepare_with, start, start_with, sweep};
+pub use running::start::{prepare, start, sweep};
 pub use running::survey::{ProvisionerStatus, survey};
 pub use ways::docker::engine_socket;
 pub use ways::docker::engine_version;

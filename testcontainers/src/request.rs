@@ -12,7 +12,6 @@ pub use error::{FaultError, LogTail, StartError};
 pub(crate) use external::of_url;
 pub use external::{Credentials, External};
 pub use needs::{MAX_PAYLOAD_BYTES, Needs};
-pub(crate) use options::Request;
 pub use options::{ContainerNetwork, Progress, StartOptions};
 pub use provisioner::{Provisioner, UnknownWord, Via};
 pub use server::Server;

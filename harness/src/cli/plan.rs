@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use queuebench_testcontainers::{External, Needs, Running, StartOptions, start_with};
+use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::flags::ServerFlags;
@@ -86,13 +86,10 @@ impl Plan {
             let options = StartOptions {
                 external: Some(external),
                 time_limit: RESPONSE_TIMEOUT,
+                needs: request.with_client_settings(Needs::default()),
                 ..StartOptions::from_env(server)
             };
-            match runtime()?.block_on(start_with(
-                server,
-                options,
-                request.with_client_settings(Needs::default()),
-            )) {
+            match runtime()?.block_on(start(server, options)) {
                 Ok(running) => servers.push(running),
                 Err(error) => {
                     say(&format!("error: {error}"));

@@ -270,7 +270,7 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
     }
     Ok(match failed.is_empty() {
         true => Exit::Done,
-        false if Conclusion::of(&decoded).has_measured => Exit::Gate,
+        false if Conclusion::from_run(&decoded).has_measured => Exit::Gate,
         false => Exit::Failed,
     })
 }

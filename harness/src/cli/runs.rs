@@ -120,7 +120,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let runs = self.which.read()?;
-        let mut wanted = self.metric.map_or_else(HistoryQuery::of_answer, HistoryQuery::of);
+        let mut wanted = self.metric.map_or_else(HistoryQuery::of_answer, HistoryQuery::for_metric);
         wanted.subject.clone_from(&self.which.subject);
         wanted.phase.clone_from(&self.phase);
         let rows = history::history(&runs, &wanted);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 use queuebench_testcontainers::{
-    Extension, Needs, Provisioner, Running, Server, StartOptions, start_cluster_with, start_with,
+    Extension, Needs, Provisioner, Running, Server, StartOptions, start, start_cluster,
 };
 
 use super::flags::{DurabilityArg, ViaArg};
@@ -91,10 +91,7 @@ impl Up {
     }
 
     fn needs(&self) -> Needs {
-        let mut needs = Needs::default();
-        needs.data_root.clone_from(&self.data_dir);
-        needs.setup = self.subject.setup();
-        needs
+        Needs { data_root: self.data_dir.clone(), setup: self.subject.setup(), ..Needs::default() }
     }
 
     /// Runs a store or a cluster and prints one member address per line.
@@ -106,10 +103,11 @@ impl Up {
         let options = StartOptions {
             via: self.via.into(),
             progress: step.progress(),
+            needs: self.needs(),
             ..with_own_program(backend, self.options(backend))
         };
         let started = tokio::select! {
-            started = start_cluster_with(backend, nodes, &options, self.needs()) => started,
+            started = start_cluster(backend, nodes, &options) => started,
             () = stop.cancelled() => return Ok(Exit::Interrupted),
         };
         let cluster = match started {
@@ -141,6 +139,7 @@ impl Up {
                 durability: self.durability.map_or(backend.default_durability(), Into::into),
                 port: self.port,
                 progress: step.progress(),
+                needs: self.needs(),
                 ..self.options(backend)
             };
             if options.external.is_some()
@@ -149,7 +148,7 @@ impl Up {
                 ui.say(&format!("{variable} is set, so this waits for that server and starts none"));
             }
             let starting = async {
-                let server = start_with(backend, options.clone(), self.needs()).await?;
+                let server = start(backend, options.clone()).await?;
                 Extension::install_all(&[&self.subject.name], &server, &options).await.map(|()| server)
             };
             let started = tokio::select! {

@@ -195,7 +195,7 @@ impl Bench {
 
     fn figures(&self, run: &Run) -> Option<MainFigures> {
         let run = queuebench_reports::run::Run::decode(run);
-        Some(MainFigures::of(&run, run.subject(&self.subject)?))
+        Some(MainFigures::from_subject(&run, run.subject(&self.subject)?))
     }
 
     fn line(&self, figures: Option<MainFigures>) -> String {

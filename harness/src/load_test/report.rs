@@ -200,7 +200,7 @@ fn hidden_by_passing(run: &Run) -> Vec<String> {
     let mut doubts = Vec::new();
     // A search offers too much on purpose.
     if run.capacity.is_none() {
-        for subject in Conclusion::of(&queuebench_reports::run::Run::decode(run)).subjects {
+        for subject in Conclusion::from_run(&queuebench_reports::run::Run::decode(run)).subjects {
             for (phase, carried) in subject.phases_behind() {
                 doubts.push(format!(
                     "{} did not keep up in {phase}: it finished {:.0} a second, and its backlog reached {}.",

@@ -112,7 +112,7 @@ impl SubjectReport {
 
     pub(super) fn all_in_record(record: &record::Run, point: &[String]) -> Vec<Self> {
         let run = &Run::decode(record);
-        let concluded = Conclusion::of(run).subjects;
+        let concluded = Conclusion::from_run(run).subjects;
         run.subjects
             .iter()
             .zip(concluded)
@@ -122,7 +122,7 @@ impl SubjectReport {
 
     fn in_run(run: &Run, subject: &Subject, concluded: SubjectConclusion, point: &[String]) -> Self {
         let SubjectConclusion { name, counts, verdict, highest_per_s, errors, .. } = concluded;
-        let figures = MainFigures::of(run, subject);
+        let figures = MainFigures::from_subject(run, subject);
         let [p50, p95, p99] = latencies(&figures);
         let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
         let consumers: Vec<_> = phases.filter_map(|phase| phase.consumers.as_ref()).collect();

@@ -10,7 +10,7 @@ use queuebench_testcontainers::Storage;
 pub(crate) async fn gather(out: &Path) -> Environment {
     Environment {
         container_engine: container_engine().await,
-        data_filesystem: Storage::of(out).map(|storage| storage.filesystem),
+        data_filesystem: Storage::holding(out).map(|storage| storage.filesystem),
         ..of_machine()
     }
 }

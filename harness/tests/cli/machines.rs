@@ -60,7 +60,7 @@ fn a_named_subject_that_did_not_start_is_the_first_caveat_with_its_log() {
 #[test]
 #[ignore = "needs Redis"]
 fn data_goes_to_a_disk_and_in_memory_it_survives_no_power_loss() {
-    let is_memory = |folder: &str| Storage::of(folder.as_ref()).is_some_and(|storage| storage.is_memory);
+    let is_memory = |folder: &str| Storage::holding(folder.as_ref()).is_some_and(|storage| storage.is_memory);
     assert!(
         is_memory("/dev/shm") && !is_memory("/var/tmp"),
         "/dev/shm must be in memory, and /var/tmp on a disk"

@@ -298,7 +298,7 @@ impl Sweep {
             // A promise that broke at one rate keeps the subject out of the ranking at all of them.
             let worst =
                 runs().filter_map(|run| run.run.subject(name)).max_by_key(|subject| subject.outcome())?;
-            subjects.push(SubjectCurve::new(worst, Curve::of(&steps).decided()));
+            subjects.push(SubjectCurve::new(worst, Curve::from_steps(&steps).decided()));
         }
         Curves::ranked(subjects, runs().next()?.counted)
     }

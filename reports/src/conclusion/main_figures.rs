@@ -20,7 +20,7 @@ pub struct MainFigures {
 }
 
 impl MainFigures {
-    pub fn of(run: &Run, subject: &Subject) -> Self {
+    pub fn from_subject(run: &Run, subject: &Subject) -> Self {
         let table = VerdictTable::from_run(run);
         let of_latency =
             Objective::from_run(run).map(|objective| objective.phase).or(table.leading.latency_phase());

@@ -39,7 +39,7 @@ impl RunFolder {
             #[serde(skip_serializing_if = "Option::is_none")]
             conclusion: Option<Conclusion>,
         }
-        let conclusion = (!run.subjects.is_empty()).then(|| Conclusion::of(&Run::decode(run)));
+        let conclusion = (!run.subjects.is_empty()).then(|| Conclusion::from_run(&Run::decode(run)));
         self.write_as_record(&Concluded { record: run, conclusion })
     }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// The key of the record's `profile` that has the name. The released record has no other room for a fact of a whole run.
+/// The key of the record's `profile` that has the name. The format has no other room for a fact of a whole run.
 const KEY: &str = "run_name";
 /// The most characters of a name. It stands in sentences and above a column.
 const LENGTH_MAX: usize = 80;

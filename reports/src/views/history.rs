@@ -28,14 +28,14 @@ pub struct HistoryQuery {
 
 impl HistoryQuery {
     /// Selects a metric for every subject and phase.
-    pub fn of(metric: Metric) -> Self {
+    pub fn for_metric(metric: Metric) -> Self {
         Self { metric, subject: None, phase: None, follows_answer: false }
     }
 
     /// Selects the p95 that each run's answer gives: end to end for a queue or a service, and the response time for a store
     /// or a phase without consumers.
     pub fn of_answer() -> Self {
-        Self { follows_answer: true, ..Self::of(Metric::EndToEndP95) }
+        Self { follows_answer: true, ..Self::for_metric(Metric::EndToEndP95) }
     }
 }
 
@@ -178,7 +178,7 @@ mod tests {
         runs[3].subjects[1].durability = crate::record::Durability::PowerLoss;
         let runs: Vec<_> =
             runs.iter().map(|run| StoredRun::from_run(&Concluded::of_record(run), None)).collect();
-        let mut wanted = HistoryQuery::of(Metric::ResponseP95);
+        let mut wanted = HistoryQuery::for_metric(Metric::ResponseP95);
         (wanted.subject, wanted.phase) = (Some("nats".into()), Some("steady-2k".into()));
         let rows = history(&runs, &wanted);
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row.points.len())), [2, 1, 1]);
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_regression_is_marked_at_its_first_run() {
         let runs = runs(&[1.0, 1.02, 0.99, 1.01, 1.5, 1.52, 1.49, 1.51]);
-        let mut wanted = HistoryQuery::of(Metric::ResponseP95);
+        let mut wanted = HistoryQuery::for_metric(Metric::ResponseP95);
         assert_eq!(history(&runs, &wanted).len(), 4 * 3, "every subject and phase");
         (wanted.subject, wanted.phase) = (Some("nats".into()), Some("steady-2k".into()));
         let rows = history(&runs, &wanted);

@@ -248,7 +248,7 @@ mod tests {
             ..like
         };
         let steps: Vec<RateStep> = rates.iter().take(tried).flat_map(|per_s| [step(per_s); 3]).collect();
-        let mut found = SubjectCurve::new(&run.subjects[1], Curve::of(&steps));
+        let mut found = SubjectCurve::new(&run.subjects[1], Curve::from_steps(&steps));
         found.name = name.to_owned();
         found
     }

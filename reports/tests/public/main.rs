@@ -4,4 +4,5 @@ mod histograms;
 mod records;
 #[path = "../support/sample.rs"]
 mod sample;
+mod shards;
 mod structure;

@@ -1,11 +1,11 @@
 //! Where a server's program comes from: the caller, `PATH`, the cache, or a build into the cache.
 
 use crate::install::Program;
-use crate::request::{Request, Server, StartError, StartOptions};
+use crate::request::{Server, StartError, StartOptions};
 
 impl Program {
     /// Finds the program, or builds it into the cache.
-    pub(crate) async fn obtain(server: Server, options: &Request) -> Result<Self, StartError> {
+    pub(crate) async fn obtain(server: Server, options: &StartOptions) -> Result<Self, StartError> {
         match super::release::install(server, options).await? {
             Some(asked) => Ok(asked),
             None => Self::obtain_usual(server, options).await,

@@ -4,7 +4,7 @@
 
 use crate::install::Program;
 use crate::recipe::releases::Releases;
-use crate::request::{Request, Server, ServerSetup, StartError};
+use crate::request::{Server, ServerSetup, StartError, StartOptions};
 
 impl Server {
     /// Why our own client cannot use the version that a user's `program` or `image` reports.
@@ -79,7 +79,7 @@ impl ServerSetup {
 }
 
 /// The program of the release that was asked for; `None` if none was, or if the caller gave a program.
-pub(crate) async fn install(server: Server, request: &Request) -> Result<Option<Program>, StartError> {
+pub(crate) async fn install(server: Server, request: &StartOptions) -> Result<Option<Program>, StartError> {
     match request.needs.setup.release(server).map_err(refused)?.filter(|_| request.program.is_none()) {
         Some((releases, version)) => releases.installer.install(version, request).await.map(Some),
         None => Ok(None),

@@ -7,7 +7,7 @@ use queuebench_queue::names::canonical;
 
 use crate::recipe::releases::numbers;
 use crate::recipe::upgrade::{Change, Rule, Verdict, line};
-use crate::request::{Request, Server, ServerSetup};
+use crate::request::{Server, ServerSetup, StartOptions};
 
 /// A release of a server or of its fork.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,14 +198,14 @@ impl fmt::Display for Release {
     }
 }
 
-impl Request {
+impl StartOptions {
     /// The same start with another release; `None` keeps the one that was asked for.
     pub(crate) fn with_release(&self, release: Option<&Release>) -> Self {
         let mut request = self.clone();
         if let Some(release) = release {
             // These named the old release.
-            request.options.image = None;
-            request.options.program = None;
+            request.image = None;
+            request.program = None;
             request.needs.setup = release.setup(request.needs.setup);
         }
         request

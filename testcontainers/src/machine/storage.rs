@@ -25,7 +25,7 @@ pub struct Storage {
 
 impl Storage {
     /// Looks up the mount of `folder`, which need not exist yet.
-    pub fn of(folder: &Path) -> Option<Self> {
+    pub fn holding(folder: &Path) -> Option<Self> {
         let Mount { filesystem, source, .. } = mount_of(folder)?;
         let is_memory = ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&filesystem.as_str())
             || ["/dev/zram", "/dev/ram"].iter().any(|name| source.to_string_lossy().starts_with(name));
@@ -38,7 +38,7 @@ impl Storage {
         let is_fit = |folder: &PathBuf| {
             let existing = folder.ancestors().find(|part| part.exists()).unwrap_or(folder);
             rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK).is_ok()
-                && Self::of(folder).is_none_or(|storage| !storage.is_memory)
+                && Self::holding(folder).is_none_or(|storage| !storage.is_memory)
         };
         let folders = [std::env::temp_dir(), "/var/tmp".into(), cache_dir.to_owned()];
         folders.into_iter().find(is_fit).unwrap_or_else(std::env::temp_dir)

@@ -12,9 +12,8 @@ const HEADER_BYTES: usize = 64 * 1024;
 /// For probes, administration, and connections that are still closing.
 const SPARE_CONNECTIONS: usize = 50;
 
-/// What a load needs of a server, for [`start_with`](crate::start_with). A need only ever raises a server's limits.
+/// What a load needs of a server. A need only ever raises a server's limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Needs {
     /// The folder in which the server's temporary directory is made. The default is
     /// [`Storage::default_folder`](crate::Storage::default_folder).

@@ -57,6 +57,8 @@ pub struct StartOptions {
     pub prepare_limit: Duration,
     /// Receives messages about slow steps ("building nats-server 2.15.2 with go, once").
     pub progress: Progress,
+    /// What the load needs of the server, and how the user has set it up.
+    pub needs: Needs,
 }
 
 impl Default for StartOptions {
@@ -82,22 +84,8 @@ impl Default for StartOptions {
             time_limit: Duration::from_secs(180),
             prepare_limit: Duration::from_secs(600),
             progress: Progress::default(),
+            needs: Needs::default(),
         }
-    }
-}
-
-/// All that the caller of a start asked for.
-#[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) options: StartOptions,
-    pub(crate) needs: Needs,
-}
-
-impl std::ops::Deref for Request {
-    type Target = StartOptions;
-
-    fn deref(&self) -> &StartOptions {
-        &self.options
     }
 }
 

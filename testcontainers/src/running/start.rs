@@ -8,7 +8,7 @@ use queuebench_queue::kafka::KafkaConfig;
 
 use crate::install::Program;
 use crate::machine::{Port, Ports, orphans};
-use crate::request::{External, Needs, Provisioner, Request, Server, StartError, StartOptions, Via};
+use crate::request::{External, Provisioner, Server, StartError, StartOptions, Via};
 use crate::running::Running;
 use crate::ways::NativeServer;
 use crate::ways::docker::{DockerServer, Engine};
@@ -26,20 +26,7 @@ pub(crate) const PORT_ATTEMPTS: usize = 3;
 /// # Errors
 /// See [`StartError`]; whatever had been started is stopped again.
 pub fn start(backend: Server, options: StartOptions) -> LocalBoxFuture<'static, Result<Running, StartError>> {
-    start_with(backend, options, Needs::default())
-}
-
-/// As [`start`], with a server that is sized for `needs`.
-///
-/// # Errors
-/// As [`start`].
-pub fn start_with(
-    backend: Server,
-    options: StartOptions,
-    needs: Needs,
-) -> LocalBoxFuture<'static, Result<Running, StartError>> {
     Box::pin(async move {
-        let options = Request { options, needs };
         if options.via == Via::Auto
             && let Some(external) = options.external.clone()
         {
@@ -55,22 +42,16 @@ pub fn start_with(
 }
 
 /// Pulls the image or builds the program that [`start`] would use, if it is missing. Several servers can be prepared at
-/// once, which shortens the first run on a machine.
+/// once, which shortens the first run on a machine. Returns the provisioner that has it.
 ///
 /// # Errors
 /// As [`start`].
-pub fn prepare(backend: Server, options: &StartOptions) -> LocalBoxFuture<'_, Result<(), StartError>> {
-    Box::pin(async move { prepare_with(backend, options.clone(), Needs::default()).await.map(drop) })
-}
-
-/// As [`prepare`], for the release that `needs` ask for. Returns the provisioner that has it.
-pub fn prepare_with(
+pub fn prepare(
     backend: Server,
     options: StartOptions,
-    needs: Needs,
 ) -> LocalBoxFuture<'static, Result<Provisioner, StartError>> {
     Box::pin(async move {
-        let options = &Request { options, needs };
+        let options = &options;
         if options.via == Via::Auto && options.external.is_some() {
             return Ok(Provisioner::External);
         }
@@ -162,7 +143,7 @@ pub(crate) async fn swept_engine(options: &StartOptions) -> Result<Engine, Start
     engine
 }
 
-async fn docker(backend: Server, options: &Request) -> Result<Running, StartError> {
+async fn docker(backend: Server, options: &StartOptions) -> Result<Running, StartError> {
     let engine = swept_engine(options).await?;
     on_free_ports(backend, options, async |ports| {
         DockerServer::start(&engine, backend, options, ports, None, None, None).await.map(Running::docker)
@@ -170,7 +151,7 @@ async fn docker(backend: Server, options: &Request) -> Result<Running, StartErro
     .await
 }
 
-async fn native(backend: Server, options: &Request) -> Result<Running, StartError> {
+async fn native(backend: Server, options: &StartOptions) -> Result<Running, StartError> {
     sweep_for(options).await;
     let program = Program::obtain(backend, options).await?;
     on_free_ports(backend, options, async |ports| {

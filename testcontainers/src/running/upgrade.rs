@@ -6,12 +6,12 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::{sleep, timeout};
 
 use super::Inner;
-use super::start::prepare_with;
+use super::start::prepare;
 use crate::catalog::Release;
 use crate::machine::log;
 use crate::recipe::upgrade::{Attempt, Tool};
 use crate::recipe::{Endpoint, Recipe};
-use crate::request::{FaultError, Progress, Request, Server, ServerSetup, StartError, StartOptions, Via};
+use crate::request::{FaultError, Progress, Server, ServerSetup, StartError, StartOptions, Via};
 use crate::running::Running;
 
 /// RabbitMQ's check gives up by itself after two minutes, and then says what it has waited for.
@@ -23,7 +23,7 @@ const STEP_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Running {
     /// What it was started with, and how; `None` for an external server.
-    fn request(&self) -> Option<(&Request, Via)> {
+    fn request(&self) -> Option<(&StartOptions, Via)> {
         match &self.inner {
             Inner::Native(server) => Some((&server.request, Via::Native)),
             Inner::Docker(server) => Some((&server.request, Via::Docker)),
@@ -38,8 +38,8 @@ impl Running {
         progress: Progress,
     ) -> LocalBoxFuture<'a, Result<(), StartError>> {
         let Some((request, via)) = self.request() else { return Box::pin(std::future::ready(Ok(()))) };
-        let Request { options, needs } = request.with_release(Some(release));
-        let prepared = prepare_with(self.backend, StartOptions { via, progress, ..options }, needs);
+        let options = request.with_release(Some(release));
+        let prepared = prepare(self.backend, StartOptions { via, progress, ..options });
         Box::pin(async move { prepared.await.map(drop) })
     }
 

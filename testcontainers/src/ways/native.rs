@@ -21,7 +21,7 @@ use crate::machine::orphans::ProcessId;
 use crate::machine::{Cores, Invocation, MemoryGroup, MemoryKills, Ports, Process};
 use crate::recipe::upgrade::{HAND_OVER_LIMIT, Tool};
 use crate::recipe::{Layout, Membership};
-use crate::request::{FaultError, Provisioner, Request, Server, StartError};
+use crate::request::{FaultError, Provisioner, Server, StartError, StartOptions};
 use crate::ways::{Ending, Endings, ServerInfo, Workspace};
 
 /// Timeout for a killed process to exit, and for a paused one to stop.
@@ -36,7 +36,7 @@ const RESTART_STOP_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct NativeServer {
     pub(crate) server: Server,
     pub(crate) layout: Layout,
-    pub(crate) request: Request,
+    pub(crate) request: StartOptions,
     /// An upgrade replaces it.
     invocation: parking_lot::Mutex<Invocation>,
     pub(crate) cores: Option<Cores>,
@@ -64,7 +64,7 @@ impl NativeServer {
     pub(crate) async fn start(
         server: Server,
         program: &Program,
-        options: &Request,
+        options: &StartOptions,
         ports: Ports,
         membership: Option<Membership>,
         link: Option<MemberLinks>,

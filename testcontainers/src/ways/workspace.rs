@@ -15,7 +15,7 @@ use crate::machine::orphans::Record;
 use crate::machine::{Ports, Storage, log};
 use crate::recipe::probe::{NotReady, Ready, Target};
 use crate::recipe::{Layout, Membership};
-use crate::request::{Credentials, LogTail, Provisioner, Request, Server, StartError};
+use crate::request::{Credentials, LogTail, Provisioner, Server, StartError, StartOptions};
 
 /// How long to wait, once a server is ready, for its version to appear in the log.
 const VERSION_LIMIT: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ impl Workspace {
     pub(crate) fn new(
         backend: Server,
         provisioner: Provisioner,
-        options: &Request,
+        options: &StartOptions,
     ) -> Result<Self, StartError> {
         let name = options.name.as_deref().unwrap_or(backend.name());
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
@@ -99,7 +99,12 @@ impl Workspace {
     }
 
     /// The layout of a server on this host. A server without a `membership` is standalone.
-    pub(crate) fn layout(&self, options: &Request, ports: &Ports, membership: Option<Membership>) -> Layout {
+    pub(crate) fn layout(
+        &self,
+        options: &StartOptions,
+        ports: &Ports,
+        membership: Option<Membership>,
+    ) -> Layout {
         let (port, side_port, peer_port) = (ports.0.number(), ports.1.number(), ports.2.number());
         let alone = || Membership::alone(self.identity.clone(), port, side_port, peer_port);
         Layout {
@@ -237,7 +242,6 @@ fn absolute(path: &Path) -> Result<PathBuf, StartError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::{Needs, StartOptions};
 
     #[test]
     fn a_name_is_not_a_path() {
@@ -247,7 +251,6 @@ mod tests {
             cache_dir: cache.path().to_owned(),
             ..StartOptions::default()
         };
-        let options = Request { options, needs: Needs::default() };
         let error = Workspace::new(Server::Nats, Provisioner::Native, &options).unwrap_err();
         assert!(matches!(error, StartError::Option { option: "name", .. }), "{error}");
     }

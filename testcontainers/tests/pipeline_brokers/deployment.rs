@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_pipeline::processor::{self, Processing, ProcessingError, Processor};
 use queuebench_pipeline::wire::DataMessage;
-use queuebench_testcontainers::{Needs, Running, Server, StartOptions, Via, start_with};
+use queuebench_testcontainers::{Needs, Running, Server, StartOptions, Via, start};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -45,7 +45,7 @@ impl Broker {
         };
         let mut needs = Needs::default();
         needs.setup.is_stock = true;
-        Self { running: start_with(server, options, needs).await.unwrap(), data }
+        Self { running: start(server, StartOptions { needs, ..options }).await.unwrap(), data }
     }
 
     pub(crate) fn nats_url(&self) -> String {

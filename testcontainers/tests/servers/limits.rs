@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_testcontainers::{Needs, Running, Server, StartError, Via, start_with};
+use queuebench_testcontainers::{Needs, Running, Server, StartError, StartOptions, Via, start};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common;
@@ -10,7 +10,7 @@ use crate::common;
 async fn redis(via: Via, cores: u16) -> Result<Running, StartError> {
     let mut needs = Needs::default();
     (needs.setup.cores, needs.setup.memory_bytes) = (Some(cores), Some(64 << 20));
-    start_with("redis".parse::<Server>().unwrap(), common::options(via), needs).await
+    start("redis".parse::<Server>().unwrap(), StartOptions { needs, ..common::options(via) }).await
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 
-use queuebench_testcontainers::{Needs, Server, Via, start_with};
+use queuebench_testcontainers::{Needs, Server, StartOptions, Via, start};
 
 use crate::common::{STOP, assert_listens_on_loopback, options};
 
@@ -24,7 +24,8 @@ async fn applied(name: &str, via: Via, more: &[&str]) -> Result<BTreeMap<String,
     needs.setup.settings.extend(more.iter().map(|&key| (key.to_owned(), "1".to_owned())));
     let settings = needs.setup.settings_for(kind).unwrap().unwrap();
 
-    let server = start_with(kind, options(via), needs).await.map_err(|error| error.to_string())?;
+    let server =
+        start(kind, StartOptions { needs, ..options(via) }).await.map_err(|error| error.to_string())?;
     let applied = settings.read_back(&server).await.map(|applied| applied.values);
     assert_listens_on_loopback(&server);
     server.stop(STOP).await.unwrap();

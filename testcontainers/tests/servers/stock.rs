@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_testcontainers::{Needs, Running, Server, Via, start_with};
+use queuebench_testcontainers::{Needs, Running, Server, StartOptions, Via, start};
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use crate::common::{STOP, options};
@@ -23,7 +23,8 @@ async fn postgres_has_the_settings_of_initdb(via: Via) {
     let mut needs = Needs::default();
     needs.setup.is_stock = true;
     needs.setup.settings.insert("max_connections".to_owned(), "77".to_owned());
-    let server = start_with("postgres".parse::<Server>().unwrap(), options(via), needs).await.unwrap();
+    let server =
+        start("postgres".parse::<Server>().unwrap(), StartOptions { needs, ..options(via) }).await.unwrap();
 
     let stems_and_folds = "SELECT to_tsvector('running shoes') @@ to_tsquery('shoe'), 'É' ILIKE 'é'";
     assert_eq!(query(&server, stems_and_folds).await, [("t".to_owned(), "t".to_owned())].into());
@@ -52,6 +53,8 @@ async fn long_check_stock_servers_start_in_containers() {
     postgres_has_the_settings_of_initdb(Via::Docker).await;
     let mut needs = Needs::default();
     needs.setup.is_stock = true;
-    let redis = start_with("redis".parse::<Server>().unwrap(), options(Via::Docker), needs).await.unwrap();
+    let redis = start("redis".parse::<Server>().unwrap(), StartOptions { needs, ..options(Via::Docker) })
+        .await
+        .unwrap();
     redis.stop(STOP).await.unwrap();
 }

@@ -1,6 +1,6 @@
 //! The steps around a change of release.
 
-use queuebench_testcontainers::{Needs, Progress, Release, Server, Via, start_with};
+use queuebench_testcontainers::{Needs, Progress, Release, Server, StartOptions, Via, start};
 
 use crate::common::{STOP, options};
 
@@ -9,7 +9,7 @@ use crate::common::{STOP, options};
 async fn long_check_the_last_step_of_kafka_raises_all_features() {
     let mut needs = Needs::default();
     needs.setup.version = Some("3.9.1".to_owned());
-    let servers = [start_with(Server::Kafka, options(Via::Native), needs).await.unwrap()];
+    let servers = [start(Server::Kafka, StartOptions { needs, ..options(Via::Native) }).await.unwrap()];
     let kafka = &servers[0];
     let release = Release::reported(Server::Kafka, "4.4.0");
     kafka.obtain(&release, Progress::default()).await.unwrap();

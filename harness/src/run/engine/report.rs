@@ -58,7 +58,7 @@ impl RunReport {
     pub(crate) fn conclusion(&self, sweep: Option<&Sweep>) -> Conclusion {
         match sweep {
             Some(sweep) => sweep.conclusion().clone(),
-            None => Conclusion::of(&queuebench_reports::run::Run::decode(&self.run)),
+            None => Conclusion::from_run(&queuebench_reports::run::Run::decode(&self.run)),
         }
     }
 

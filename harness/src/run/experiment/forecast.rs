@@ -65,7 +65,7 @@ fn soak_test(point: &Point, subject: &SubjectRequest) -> Option<Profile> {
 /// The space that a server's messages fill first, with the bytes above its reserve.
 fn tightest(data_dir: Option<&Path>, stores_in_memory: bool) -> Option<(Space, f64)> {
     let is_in_memory =
-        stores_in_memory || data_dir.and_then(Storage::of).is_some_and(|storage| storage.is_memory);
+        stores_in_memory || data_dir.and_then(Storage::holding).is_some_and(|storage| storage.is_memory);
     let mut spaces = if is_in_memory { Space::memory() } else { Vec::new() };
     spaces.push(Space::data(data_dir));
     let usable =

@@ -286,8 +286,8 @@ impl Servers {
             let mut options = self.options_for(backend, &deployment, "");
             options.progress = self.progress();
             builds.push(async move {
-                match containers::prepare(backend, &options).await {
-                    Ok(()) => Ok(backend),
+                match containers::prepare(backend, options).await {
+                    Ok(_) => Ok(backend),
                     Err(error) => Err(Box::new(Entry::new(backend, deployment, Err(error.into())))),
                 }
             });
@@ -451,14 +451,14 @@ impl Servers {
         options.progress = step.progress();
         options.name = options.name.map(|usual| self.log_names.take(usual, backend, request));
         let nodes = if options.external.is_some() { 1 } else { deployment.replicas.into() };
-        let mut needs = part.request.with_client_settings(self.needs());
-        needs.setup = deployment.setup.clone();
+        options.needs = part.request.with_client_settings(self.needs());
+        options.needs.setup = deployment.setup.clone();
         let starting = async {
             if nodes == 1 && !backend.has_members() {
-                let server = containers::start_with(backend, options, needs).await?;
+                let server = containers::start(backend, options).await?;
                 Ok(Started::One(Box::new(server)))
             } else {
-                let cluster = containers::start_cluster_with(backend, nodes, &options, needs).await?;
+                let cluster = containers::start_cluster(backend, nodes, &options).await?;
                 Ok(Started::Cluster(Box::new(cluster)))
             }
         };

@@ -49,7 +49,7 @@ mod tests {
             "achieved_per_s": 30e3, "received_per_s": 30e3, "load_verdict": "offered-rate-not-reached",
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
-        let mut phase = serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().decode();
+        let mut phase = serde_json::from_value::<queuebench_model::format::Phase>(phase).unwrap().decode();
         let disturbance = Disturbance { foreign_share: Some(foreign_share), ..Disturbance::default() };
         phase.disturbance = Some(queuebench_model::Metered { whole: disturbance, ..Default::default() });
         phase.core_use = Some(CoreUse { busy_share, harness_share });

@@ -51,11 +51,11 @@ impl Nodes {
         ];
         let options = containers::StartOptions {
             arguments: arguments.map(|(flag, value)| format!("--{flag}={value}")).into(),
+            needs,
             ..options
         };
         let count = usize::from(config.nodes);
-        let cluster =
-            containers::start_cluster_with(containers::Server::Cluster, count, &options, needs).await?;
+        let cluster = containers::start_cluster(containers::Server::Cluster, count, &options).await?;
         config.endpoints =
             cluster.members().iter().map(|member| member.direct_address().to_owned()).collect();
         let nodes = Self { cluster, replication_factor: usize::from(config.replication_factor) };

@@ -419,7 +419,7 @@ pub(crate) mod tests {
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
         let mut trial = trial(2);
-        trial.phases.push(serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into());
+        trial.phases.push(serde_json::from_value::<queuebench_model::format::Phase>(phase).unwrap().into());
         let samples = [(0, 0), (1, 5), (2, 6), (3, 7), (4, 90)].map(sample).into();
         TrialUsage {
             samples,

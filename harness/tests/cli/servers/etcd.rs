@@ -31,7 +31,7 @@ impl Etcd {
     fn spawn(dir: &Folder, address: String, arguments: &str) -> Self {
         Runtime::new()
             .expect("a runtime")
-            .block_on(prepare(Server::Etcd, &native()))
+            .block_on(prepare(Server::Etcd, native()))
             .expect("it is installed");
         let mut etcd = Command::new(super::native_way("etcd")["what"].as_str().expect("a path"));
         etcd.args(words(arguments)).current_dir(dir.path()).stderr(Stdio::null());

@@ -43,7 +43,7 @@ impl Host {
         let mut options =
             StartOptions { via: Via::Native, durability, time_limit: PATIENCE, ..StartOptions::default() };
         if !script.is_empty() {
-            runtime.block_on(prepare(kind, &options)).expect("it is installed");
+            runtime.block_on(prepare(kind, options.clone())).expect("it is installed");
             let (program, wrapper) = (super::native_way(name)["what"].take(), dir.path().join("server"));
             let script =
                 format!("#!/bin/sh\n{script}\nPATH=$(dirname {program}):$PATH exec {program} \"$@\"\n");

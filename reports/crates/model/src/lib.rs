@@ -1,18 +1,18 @@
 //! The types for what a run has measured: a system under test ([`Subject`]), its trials, and their phases and faults. The trials fill them in,
 //! and the reports read them.
 //!
-//! This crate is internal, so [`Subject`], [`Trial`], [`Phase`] and [`Fault`] can gain a field at any time. The types that users get cannot. They
-//! are in [`compat`], which converts between the two, and is the only code that knows the keys of `result.json`. Small values such as
-//! [`Latency`] and [`Delivery`] are the same in both.
+//! This crate is internal, and any release may change it. The stored forms of [`Subject`], [`Trial`], [`Phase`] and [`Fault`] are in
+//! [`mod@format`], which is the only code that knows the keys of `result.json`. Small values such as [`Latency`] and [`Delivery`] have
+//! one form.
 //!
-//! To record something new about a trial, add a field to [`Trial`], a line to `compat/trial.rs`, and its key to
+//! To record something new about a trial, add a field to [`Trial`], a line to `format/trial.rs`, and its key to
 //! `docs/reference/record.schema.json`.
 
 #![expect(missing_docs, reason = "internal: a comment stands only where a name does not say enough")]
 
-pub mod compat;
 pub mod condition;
 pub mod duration;
+pub mod format;
 mod keeping_up;
 mod metric;
 mod phase;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::compat::OtherKeys;
+use crate::format::OtherKeys;
 
 mod bottleneck;
 mod breakdown;
@@ -33,7 +33,7 @@ pub use watched::Watched;
 /// From this share of the cores on, threads wait for each other so often that it sets the latency.
 pub const FULL_SHARE: f64 = 0.8;
 
-/// A stretch of a trial with one load model. [`compat::Phase`](crate::compat::Phase) explains the first fields.
+/// A stretch of a trial with one load model. [`format::Phase`](crate::format::Phase) explains the first fields.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Phase {
     pub name: String,

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Fault, Metric, Outcome, Phase, Settings, Trial, compat::Recorded};
+use crate::{Fault, Metric, Outcome, Phase, Settings, Trial, format::Recorded};
 
 mod capacity;
 mod curve;
@@ -19,7 +19,7 @@ pub use hold::{Drift, Hold, Quantity, Step, Trend};
 pub use setup::{DurabilityFacts, Setup, When};
 pub use stages::{HoldResult, Stage, StageLedger, Stages, Verdict};
 
-/// [`compat::Subject`](crate::compat::Subject) explains the first fields.
+/// [`format::Subject`](crate::format::Subject) explains the first fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Subject {
     pub name: String,

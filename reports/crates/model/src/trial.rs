@@ -49,7 +49,7 @@ pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
 pub use verdict::NEVER_RECEIVED;
 pub use violation::{Violation, ViolationKind};
 
-/// [`compat::Trial`](crate::compat::Trial) explains the first fields.
+/// [`format::Trial`](crate::format::Trial) explains the first fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Trial {
     pub index: u32,

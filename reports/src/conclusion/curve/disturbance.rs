@@ -125,7 +125,7 @@ mod tests {
                 });
             }
         }
-        let like = SubjectCurve::new(&Run::decode(&sample::raw(1).0).subjects[1], Curve::of(&steps));
+        let like = SubjectCurve::new(&Run::decode(&sample::raw(1).0).subjects[1], Curve::from_steps(&steps));
         SubjectCurve { name: name.to_owned(), ..like }
     }
 

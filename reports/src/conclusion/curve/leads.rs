@@ -247,7 +247,7 @@ mod tests {
                 steps.push(RateStep { offered_per_s, p95_us, kept_up: *ms < 100.0, ..RateStep::default() });
             }
         }
-        SubjectCurve { name: name.to_owned(), curve: Curve::of(&steps), ..like.clone() }
+        SubjectCurve { name: name.to_owned(), curve: Curve::from_steps(&steps), ..like.clone() }
     }
 
     fn server() -> SubjectCurve {
@@ -279,7 +279,7 @@ mod tests {
                 kept_up: true,
                 ..RateStep::default()
             });
-            SubjectCurve { name: name.to_owned(), curve: Curve::of(&steps), ..like.clone() }
+            SubjectCurve { name: name.to_owned(), curve: Curve::from_steps(&steps), ..like.clone() }
         };
         let kafka = subject("kafka", [4.2, 4.4, 4.9]);
         for (of_nats, wanted) in [([11.0, 30.0, 160.0], "kafka"), ([6.0, 30.0, 160.0], "nats|kafka")] {

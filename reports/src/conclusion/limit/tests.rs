@@ -278,7 +278,7 @@ fn a_run_that_measured_nothing_is_no_regression() {
         let results = gate::results_of_all(&["p95 < 1s".parse().unwrap()], &run, None);
         gate::store(&mut run, &results);
         assert_eq!(run.verdicts.gate.as_deref(), Some("failed"));
-        Conclusion::of(&run).ending
+        Conclusion::from_run(&run).ending
     };
     assert_eq!(ending(one(Kind::Queue, healthy().with(200, Fate::Unanswered))), Ending::NotVerified);
     assert_eq!(ending(run(Kind::Queue, &[], None)), Ending::NotVerified);

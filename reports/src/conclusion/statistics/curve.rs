@@ -24,7 +24,7 @@ pub struct CurvePoint {
 }
 
 impl Curve {
-    pub fn of(steps: &[RateStep]) -> Self {
+    pub fn from_steps(steps: &[RateStep]) -> Self {
         let mut steps = steps.to_vec();
         steps.sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
         let by_rate = steps.chunk_by(|a, b| a.offered_per_s == b.offered_per_s);
@@ -33,7 +33,7 @@ impl Curve {
 
     /// The curve that a run reports.
     pub fn reported(record: &CurveRecord) -> Self {
-        Self::of(&record.steps).decided().with_checks(&record.checks).without_tries()
+        Self::from_steps(&record.steps).decided().with_checks(&record.checks).without_tries()
     }
 
     /// A rate that did not last ends the curve, whatever short trials showed above it. Nor do they count between that rate
@@ -282,7 +282,7 @@ mod tests {
                 ..RateStep::default()
             }));
         }
-        Curve::of(&steps).decided().without_tries()
+        Curve::from_steps(&steps).decided().without_tries()
     }
 
     #[test]

@@ -18,14 +18,14 @@ use super::image::Image;
 use super::server::ENGINE_LIMIT;
 use super::sweep::{self, UnfinishedStart};
 use crate::machine::Storage;
-use crate::request::{Request, StartError};
+use crate::request::{StartError, StartOptions};
 
 /// The same request, with a `data_root` that the engine sees.
 pub(super) async fn with_shared_root(
     engine: &Engine,
     image: &Image,
-    request: &Request,
-) -> Result<Request, StartError> {
+    request: &StartOptions,
+) -> Result<StartOptions, StartError> {
     let wanted =
         request.needs.data_root.clone().unwrap_or_else(|| Storage::default_folder(&request.cache_dir));
     let mut candidates = vec![wanted.clone()];

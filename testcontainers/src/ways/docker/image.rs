@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::engine::Engine;
 use super::{inspect, own, pull};
 use crate::install::Program;
-use crate::request::{Request, Server, ServerSetup, StartError, StartOptions};
+use crate::request::{Server, ServerSetup, StartError, StartOptions};
 
 /// How long the registry may take to say whether it has an image, before a pull is tried.
 const REGISTRY_LIMIT: Duration = Duration::from_secs(10);
@@ -92,7 +92,11 @@ pub(crate) async fn choose(
 }
 
 /// Makes sure that the image is present.
-pub(crate) async fn obtain(engine: &Engine, server: Server, options: &Request) -> Result<Image, StartError> {
+pub(crate) async fn obtain(
+    engine: &Engine,
+    server: Server,
+    options: &StartOptions,
+) -> Result<Image, StartError> {
     match choose(engine, server, options, &options.needs.setup).await? {
         Choice::Present(name) => Image::present(engine, name, None).await,
         Choice::Mounted(program) => {

@@ -25,7 +25,7 @@ use crate::catalog::Release;
 use crate::machine::{Cgroup, Cores, MemoryKills, Ports, at_limit};
 use crate::recipe::upgrade::{HAND_OVER_LIMIT, Tool};
 use crate::recipe::{CONFIG_DIR, DATA_DIR, Layout, Membership};
-use crate::request::{FaultError, Provisioner, Request, Server, StartError};
+use crate::request::{FaultError, Provisioner, Server, StartError, StartOptions};
 use crate::ways::{Ending, Endings, ServerInfo, Workspace};
 
 /// Timeout for one engine request, on top of any wait that the request itself specifies.
@@ -41,7 +41,7 @@ pub(crate) struct DockerServer {
     pub(crate) backend: Server,
     engine: Engine,
     pub(crate) layout: Layout,
-    pub(crate) request: Request,
+    pub(crate) request: StartOptions,
     pub(crate) cores: Option<Cores>,
     time_limit: Duration,
     pub(crate) log: PathBuf,
@@ -71,7 +71,7 @@ impl DockerServer {
     pub(crate) async fn start(
         engine: &Engine,
         backend: Server,
-        options: &Request,
+        options: &StartOptions,
         ports: Ports,
         membership: Option<Membership>,
         endpoint: Option<NetworkEndpoint>,
@@ -435,7 +435,7 @@ async fn create(
     image: &image::Image,
     configuration: &[(String, String)],
     endpoint: Option<&NetworkEndpoint>,
-    options: &Request,
+    options: &StartOptions,
 ) -> Result<(ContainerAsync<GenericImage>, Vec<String>), StartError> {
     let backend = workspace.backend;
     let mut contained = backend.recipe().contained(layout, image.program.as_ref());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use queuebench_queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 use queuebench_testcontainers::{
-    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, start, start_with,
+    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, start,
 };
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
@@ -176,10 +176,10 @@ async fn messages_go_through_tls_after_a_login_and_what_is_wrong_is_named() {
     assert!(error.contains("no TLS with the broker") && error.contains("certificate"), "{error}");
 
     // The readiness probe logs in with a subject's own settings.
-    let mut needs = Needs::default();
-    needs.kafka_client = Some(Box::new(secured.config(SaslMechanism::Plain, PASSWORD, "authority.pem")));
+    let kafka_client = Some(Box::new(secured.config(SaslMechanism::Plain, PASSWORD, "authority.pem")));
+    let needs = Needs { kafka_client, ..Needs::default() };
     let external = Some(External::at(secured.address.as_str()));
-    start_with(Server::Kafka, StartOptions { external, ..StartOptions::default() }, needs).await.unwrap();
+    start(Server::Kafka, StartOptions { external, needs, ..StartOptions::default() }).await.unwrap();
 
     // The credentials from a user's environment are enough for the readiness probe.
     let credentials = Credentials {

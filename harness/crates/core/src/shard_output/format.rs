@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{Durability, compat};
+use queuebench_model::{Durability, format};
 use queuebench_queue::Promise;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -31,7 +31,7 @@ struct ShardFile {
 
 #[derive(Serialize, Deserialize)]
 struct ShardRecord {
-    trial: compat::Trial,
+    trial: format::Trial,
     ledger: Ledger,
     started_ns: u64,
     partial: bool,

@@ -159,7 +159,7 @@ mod tests {
             "achieved_per_s": per_s, "received_per_s": per_s, "load_verdict": "ok", "in_flight": 500,
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
-        serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into()
+        serde_json::from_value::<queuebench_model::format::Phase>(phase).unwrap().into()
     }
 
     fn open(per_s: f64, p50: f64) -> Phase {

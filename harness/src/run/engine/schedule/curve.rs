@@ -118,12 +118,12 @@ impl Climbs {
             return None;
         }
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
-        let own = Curve::of(&subject.curve.steps);
+        let own = Curve::from_steps(&subject.curve.steps);
         let own_and_rivals: Vec<Curve> = record
             .subjects
             .iter()
             .filter(|other| other.name == subject.name || !is_yardstick(other, record))
-            .map(|other| Curve::of(&other.curve.steps))
+            .map(|other| Curve::from_steps(&other.curve.steps))
             .collect();
         let mut rates_per_s = rates_without_enough_trials(&own, &own_and_rivals, self.task.first_per_s);
         if is_yardstick(subject, record) {

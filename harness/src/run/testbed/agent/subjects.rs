@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use anyhow::bail;
-use queuebench_testcontainers::{External, Needs, Running, StartOptions, start_with};
+use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
 use serde_json::Value;
 
 use crate::admission::{admit, rows};
@@ -71,11 +71,15 @@ async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec
             let variable = server.address_variable().unwrap_or("address");
             bail!("{server} has no address: give --at {server}=ADDRESS, or a Secret with {variable}");
         }
-        let options =
-            StartOptions { external, durability, time_limit: EXTERNAL_LIMIT, ..StartOptions::default() };
-        servers.push(
-            Box::pin(start_with(server, options, request.with_client_settings(Needs::default()))).await?,
-        );
+        let needs = request.with_client_settings(Needs::default());
+        let options = StartOptions {
+            external,
+            durability,
+            time_limit: EXTERNAL_LIMIT,
+            needs,
+            ..StartOptions::default()
+        };
+        servers.push(start(server, options).await?);
     }
     Ok(servers)
 }

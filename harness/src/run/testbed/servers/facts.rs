@@ -43,7 +43,7 @@ impl Facts {
             return;
         }
         let measuring = tokio::task::spawn_blocking(move || {
-            let storage = Storage::of(&folder);
+            let storage = Storage::holding(&folder);
             let flush = Storage::flush_time(&folder).ok();
             Data { folder, storage, flush }
         });

@@ -23,12 +23,11 @@ impl Servers {
                 continue;
             }
             let Part { server, deployment, request, .. } = part;
-            let mut needs = self.needs();
-            needs.setup = deployment.setup.clone();
             let mut options = self.options_for(server, &deployment, "");
+            options.needs = containers::Needs { setup: deployment.setup.clone(), ..self.needs() };
             options.progress = self.progress();
             let had_choice = options.via == Via::Auto;
-            match self.stop.run_until_cancelled(containers::prepare_with(server, options, needs)).await {
+            match self.stop.run_until_cancelled(containers::prepare(server, options)).await {
                 Some(Ok(Provisioner::Native)) if had_choice => {
                     self.note_release_without_image(server, &request)
                 }

@@ -32,15 +32,15 @@ impl Servers {
                     continue;
                 }
                 for release in target.upgrade_path(timeline).unwrap_or_default() {
-                    let mut needs = self.needs();
-                    needs.setup = release.setup(target.deployment.setup.clone());
+                    let setup = release.setup(target.deployment.setup.clone());
                     let options = containers::StartOptions {
                         image: None,
                         progress: self.progress(),
+                        needs: containers::Needs { setup, ..self.needs() },
                         ..options.clone()
                     };
                     // The subject's admission reports a release that cannot be had.
-                    let prepared = containers::prepare_with(target.server, options, needs);
+                    let prepared = containers::prepare(target.server, options);
                     if let Some(Ok(Provisioner::Native)) = self.stop.run_until_cancelled(prepared).await {
                         self.note_release_without_image(target.server, request);
                     }

@@ -27,7 +27,7 @@ pub struct Hold {
     pub figures: IndexMap<String, f64>,
     /// Its trial without the series, so that a limit can judge it like any other. `None` in a record before 0.1.9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trial: Option<crate::compat::Trial>,
+    pub trial: Option<crate::format::Trial>,
     #[serde(flatten)]
     pub trend: Trend,
 }

@@ -37,7 +37,7 @@ pub struct Delivery {
     pub drain_deadline_passed: bool,
     /// What the subject's settings promise.
     pub promise: Promise,
-    /// Whether a violation was found. [`Trial::outcome`](crate::compat::Trial::outcome) also weighs the evidence.
+    /// Whether a violation was found. [`Trial::outcome`](crate::format::Trial::outcome) also weighs the evidence.
     pub verdict: DeliveryVerdict,
     /// One sentence per violated guarantee.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

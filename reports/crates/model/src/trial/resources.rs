@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::compat;
+use crate::format;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Resources {
@@ -12,9 +12,9 @@ pub struct Resources {
     pub harness: Usage,
 }
 
-/// What a group of processes used. A figure that was not measured is `None`. [`compat::Usage`] explains the fields.
+/// What a group of processes used. A figure that was not measured is `None`. [`format::Usage`] explains the fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(from = "compat::Usage", into = "compat::Usage")]
+#[serde(from = "format::Usage", into = "format::Usage")]
 pub struct Usage {
     pub cpu_s: Option<f64>,
     pub cpu_us_per_message: Option<f64>,

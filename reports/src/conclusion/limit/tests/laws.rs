@@ -195,7 +195,7 @@ fn no_limit_passes_where_the_answer_says_that_the_subject_failed_in_that_figure(
     let mut kinds = std::collections::BTreeSet::new();
     for seed in SEEDS {
         let run = Case::draw(seed).0.run();
-        for finding in Conclusion::of(&run).findings {
+        for finding in Conclusion::from_run(&run).findings {
             let denied = match finding.kind() {
                 FindingKind::FellBehind => vec!["kept_up == 1".to_owned()],
                 FindingKind::Rejections | FindingKind::CallsFailed => {

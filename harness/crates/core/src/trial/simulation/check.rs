@@ -41,7 +41,7 @@ pub(super) fn run(case: &Case) -> Checked {
     let truth = Truth::from_messages(case, &messages);
     let mut check = Check { case, messages: &messages, truth, run: &run, checked: Checked::default() };
     let record = run.encode();
-    let conclusion = serde_json::to_value(Conclusion::of(&Run::decode(&record))).unwrap();
+    let conclusion = serde_json::to_value(Conclusion::from_run(&Run::decode(&record))).unwrap();
     for index in 0..case.phases.len() {
         let found = &conclusion["subjects"][0]["phases"][name(index)];
         check.keeping_up(index, found);

@@ -45,7 +45,7 @@ fn neither_the_order_of_the_facts_nor_a_way_through_a_record_changes_the_verdict
         Fact::DroppingPolicy(text("a policy")),
         Fact::Unproven(text("the upgrade failed")),
     ];
-    let stored = Trial::from(crate::compat::Trial::from(lossy()));
+    let stored = Trial::from(crate::format::Trial::from(lossy()));
     assert!(stored.facts.is_empty());
     for chosen in 0..1 << all.len() {
         let facts = || (0..all.len()).filter(|bit| chosen & (1 << bit) != 0).map(|bit| all[bit].clone());

@@ -1,4 +1,4 @@
-//! Converts a subject to and from its released form.
+//! Converts a subject to and from its stored form.
 
 use serde_json::Value;
 
@@ -87,7 +87,7 @@ fn objective_keys(subject: &mut Subject, keys: &mut Keys<'_>) {
 }
 
 impl From<record::Subject> for Subject {
-    fn from(released: record::Subject) -> Self {
+    fn from(stored: record::Subject) -> Self {
         let record::Subject {
             name,
             backend,
@@ -97,7 +97,7 @@ impl From<record::Subject> for Subject {
             mut settings,
             trials,
             summary,
-        } = released;
+        } = stored;
         let mut subject = Self { version, summary, ..Self::new(&name, &backend, provisioner, durability) };
         let mut shown = settings.clone();
         shown.retain(|key, _| !RESULTS.contains(&key.as_str()));

@@ -1,4 +1,4 @@
-//! The released forms of a trial's resources. They have 0 for a figure that was not measured, and `not_measured` says so.
+//! The stored forms of a trial's resources. They have 0 for a figure that was not measured, and `not_measured` says so.
 
 use serde::{Deserialize, Serialize};
 
@@ -88,10 +88,10 @@ impl From<Usage> for crate::Usage {
     }
 }
 
-pub(super) fn decode(released: Resources, not_measured: &NotMeasured) -> crate::Resources {
-    let mut resources = crate::Resources { harness: released.harness.into(), ..crate::Resources::default() };
-    if released.subject_observed {
-        resources.subject = crate::Usage { cpu_s: Some(released.subject.cpu_s), ..released.subject.into() };
+pub(super) fn decode(stored: Resources, not_measured: &NotMeasured) -> crate::Resources {
+    let mut resources = crate::Resources { harness: stored.harness.into(), ..crate::Resources::default() };
+    if stored.subject_observed {
+        resources.subject = crate::Usage { cpu_s: Some(stored.subject.cpu_s), ..stored.subject.into() };
     }
     for (usage, gauge) in with_disk_gauges(&mut resources) {
         if usage.cpu_s.is_some() && !not_measured.has(gauge) {

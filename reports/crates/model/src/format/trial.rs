@@ -1,4 +1,4 @@
-//! Converts trials, phases and faults to and from their released forms.
+//! Converts trials, phases and faults to and from their stored forms.
 
 use std::time::Duration;
 
@@ -109,9 +109,9 @@ fn violation_kind(sentence: &str) -> ViolationKind {
     known.map_or(ViolationKind::Other, |(_, kind)| kind)
 }
 
-pub(super) fn decode(released: record::Trial, unreadable: &mut Unreadable) -> Trial {
+pub(super) fn decode(stored: record::Trial, unreadable: &mut Unreadable) -> Trial {
     let record::Trial { index, position, mut phases, delivery, resources, faults, series, backlog, deaths } =
-        released;
+        stored;
     let faults = faults.into_iter().map(Fault::from).collect();
     let mut trial = Trial { index, position, faults, series, backlog, deaths, ..Trial::new(delivery) };
     // Any phase may have them, since merged shards may have ended in different ones.
@@ -123,8 +123,8 @@ pub(super) fn decode(released: record::Trial, unreadable: &mut Unreadable) -> Tr
 }
 
 impl From<record::Trial> for Trial {
-    fn from(released: record::Trial) -> Self {
-        decode(released, &mut Unreadable::default())
+    fn from(stored: record::Trial) -> Self {
+        decode(stored, &mut Unreadable::default())
     }
 }
 
@@ -141,34 +141,34 @@ impl From<Trial> for record::Trial {
     }
 }
 
-fn decode_phase(mut released: record::Phase, unreadable: &mut Unreadable) -> Phase {
+fn decode_phase(mut stored: record::Phase, unreadable: &mut Unreadable) -> Phase {
     let mut phase = Phase {
-        name: released.name,
-        model: released.model,
-        measured: released.measured,
-        start_s: released.start_s,
-        end_s: released.end_s,
-        offered_per_s: released.offered_per_s,
-        achieved_per_s: released.achieved_per_s,
-        received_per_s: released.received_per_s,
-        errors: released.errors,
-        unknown: released.unknown,
-        load_verdict: released.load_verdict,
-        in_flight: released.in_flight,
-        response_us: released.response_us,
-        service_us: released.service_us,
-        schedule_lag_us: released.schedule_lag_us,
-        end_to_end_us: released.end_to_end_us,
+        name: stored.name,
+        model: stored.model,
+        measured: stored.measured,
+        start_s: stored.start_s,
+        end_s: stored.end_s,
+        offered_per_s: stored.offered_per_s,
+        achieved_per_s: stored.achieved_per_s,
+        received_per_s: stored.received_per_s,
+        errors: stored.errors,
+        unknown: stored.unknown,
+        load_verdict: stored.load_verdict,
+        in_flight: stored.in_flight,
+        response_us: stored.response_us,
+        service_us: stored.service_us,
+        schedule_lag_us: stored.schedule_lag_us,
+        end_to_end_us: stored.end_to_end_us,
         ..Phase::default()
     };
-    phase_keys(&mut phase, &mut Keys::Read(vec![&mut released.extra], unreadable));
-    phase.other_keys = OtherKeys(released.extra);
+    phase_keys(&mut phase, &mut Keys::Read(vec![&mut stored.extra], unreadable));
+    phase.other_keys = OtherKeys(stored.extra);
     phase
 }
 
 impl From<record::Phase> for Phase {
-    fn from(released: record::Phase) -> Self {
-        decode_phase(released, &mut Unreadable::default())
+    fn from(stored: record::Phase) -> Self {
+        decode_phase(stored, &mut Unreadable::default())
     }
 }
 

@@ -1,6 +1,6 @@
-//! The edge: the released forms of this crate's types, as `result.json` and `trial.json` have them.
+//! The format `queuebench.run/1`: the stored forms of this crate's types, as `result.json` and `trial.json` have them.
 //!
-//! A released struct can get no new field. So a record keeps each later fact in one of two maps: `Subject::settings`, and
+//! The format has fixed keys for the first facts. It keeps each further fact in one of two maps: `Subject::settings`, and
 //! `Phase::extra`. The facts of a whole trial are in its last phase. Only this module knows their keys, and how older
 //! releases spelled them.
 

@@ -1,4 +1,4 @@
-//! Converts a run to and from its released form, `result.json`.
+//! Converts a run to and from its stored form, `result.json`.
 //!
 //! It also recovers the facts that older records have only within sentences. These are the words of released versions, so
 //! they do not follow a change of today's wording.
@@ -20,7 +20,7 @@ const OF_A_PHASE: [WarningCode; 4] = [
     WarningCode::RareStalls,
 ];
 
-/// A released warning has no room for its phase. So this key of a subject's first trial lists the phases of its warnings
+/// A stored warning has no room for its phase. So this key of a subject's first trial lists the phases of its warnings
 /// with one code, in their order.
 fn key(code: WarningCode) -> String {
     format!("warned_phases.{code}")

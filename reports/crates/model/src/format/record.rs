@@ -1,4 +1,4 @@
-//! The released forms of a subject, a trial, a phase and a fault. They can get no new field.
+//! The stored forms of a subject, a trial, a phase and a fault.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};

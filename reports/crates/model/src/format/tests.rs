@@ -3,25 +3,25 @@ use serde_json::{Value, json};
 
 use crate::{
     Delivery, Doubt, FaultKind, Gauge, Obstacle, Outcome, Phase, Resources, Subject, Trial, Usage,
-    ViolationKind, When, compat,
+    ViolationKind, When, format,
 };
 
-fn released_trial(extras: &[Value]) -> compat::Trial {
+fn stored_trial(extras: &[Value]) -> format::Trial {
     let counts = json!({
         "attempted": 9, "acknowledged": 9, "rejected": 0, "unknown": 0, "received": 9, "lost": 0, "duplicated": 0,
         "reordered": 0, "corrupted": 0, "stray": 0, "verdict": "kept",
         "promise": { "delivery": "at-least-once", "ordered_per_key": false },
     });
     let delivery: Delivery = serde_json::from_value(counts).unwrap();
-    let mut trial = compat::Trial::from(Trial::new(delivery));
+    let mut trial = format::Trial::from(Trial::new(delivery));
     for extra in extras {
         let extra = serde_json::from_value(extra.clone()).unwrap();
-        trial.phases.push(compat::Phase { extra, ..Phase::default().into() });
+        trial.phases.push(format::Phase { extra, ..Phase::default().into() });
     }
     trial
 }
 
-fn released_subject(settings: &Value, trial: &compat::Trial) -> compat::Subject {
+fn stored_subject(settings: &Value, trial: &format::Trial) -> format::Subject {
     let subject = json!({
         "name": "nats", "backend": "nats", "version": "2", "provisioner": "native", "durability": "process-crash",
         "settings": settings, "trials": [trial],
@@ -35,10 +35,10 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
         "unsent": 4, "harness_cpu_us": 0, "not_received": 0, "doubt": "uncounted", "rejected: full": 3,
         "client_errors": 2, "client_error": "reset", "overtime_s": 1.5, "holdings": 7, "of_a_later_version": [1],
     });
-    let mut trial = released_trial(&[json!({ "blocked": 1 }), extra]);
+    let mut trial = stored_trial(&[json!({ "blocked": 1 }), extra]);
     for (kind, target) in [("kill", "nats node-2 (leader)"), ("kill-consumer", "client"), ("flood", "a (b)")]
     {
-        trial.faults.push(compat::Fault {
+        trial.faults.push(format::Fault {
             kind: kind.into(),
             target: target.into(),
             start_s: 1.0,
@@ -49,9 +49,9 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
         "stream": "s", "durability.replication": "none", "message_ids": "none", "deployment.cores": 2,
         "objective.highest_per_s": null, "objective.limited_by": "time",
     });
-    let released = released_subject(&settings, &trial);
+    let stored = stored_subject(&settings, &trial);
 
-    let subject = released.decode();
+    let subject = stored.decode();
     assert_eq!(subject.replication, Some(When::Never));
     // Their order depends on whether another crate of the build turns on serde_json's `preserve_order`.
     let mut keys = Vec::from_iter(subject.settings.keys());
@@ -64,19 +64,18 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
     assert_eq!(trial.faults[0].role(), Some("leader"));
     assert!(trial.faults[1].hit_client());
     assert_eq!(trial.faults[2].kind, FaultKind::Other("flood".into()));
-    assert_eq!(compat::Subject::from(subject), released);
+    assert_eq!(format::Subject::from(subject), stored);
 }
 
 #[test]
 fn an_unreadable_count_is_not_taken_for_zero() {
-    let subject =
-        Subject::from(released_subject(&json!({}), &released_trial(&[json!({ "not_received": "x" })])));
+    let subject = Subject::from(stored_subject(&json!({}), &stored_trial(&[json!({ "not_received": "x" })])));
     assert!(subject.not_verified().unwrap().contains("`not_received` cannot be read"));
 }
 
 #[test]
 fn a_withdrawn_fact_is_gone_from_every_phase() {
-    let mut trial = released_trial(&[json!({ "not_verified": "first" }), json!({ "not_verified": "last" })]);
+    let mut trial = stored_trial(&[json!({ "not_verified": "first" }), json!({ "not_verified": "last" })]);
     assert_eq!(trial.outcome(), Outcome::NotVerified("last".into()));
     trial.edit(|trial| trial.not_verified = None);
     assert_eq!(trial.outcome(), Outcome::Kept);
@@ -84,7 +83,7 @@ fn a_withdrawn_fact_is_gone_from_every_phase() {
 
 #[test]
 fn only_an_older_record_has_the_kind_of_a_violation_in_its_sentence() {
-    let mut trial = released_trial(&[json!({})]);
+    let mut trial = stored_trial(&[json!({})]);
     trial.edit(|trial| {
         trial.add_fact(crate::Fact::anomaly(ViolationKind::Lost, "5 messages arrived altered".to_owned()));
         trial.absorb(trial.clone());
@@ -108,7 +107,7 @@ fn seen() -> Usage {
 }
 
 fn trial_with(resources: Resources) -> Trial {
-    Trial { resources, ..released_trial(&[json!({})]).decode() }
+    Trial { resources, ..stored_trial(&[json!({})]).decode() }
 }
 
 #[test]
@@ -116,10 +115,10 @@ fn a_record_tells_a_figure_that_was_not_measured_from_zero() {
     let only_cpu = Usage { rss_peak_bytes: None, disk_written_bytes: None, network_bytes: None, ..seen() };
     for usage in [seen(), only_cpu, Usage::default()] {
         let resources = Resources { subject: usage, harness: usage };
-        let written = json!(compat::Trial::from(trial_with(resources)));
+        let written = json!(format::Trial::from(trial_with(resources)));
         assert_eq!(written["resources"]["disk_written_bytes"], 0);
         assert!(written["resources"]["harness"]["rss_peak_bytes"].is_u64(), "{written}");
-        assert_eq!(serde_json::from_value::<compat::Trial>(written).unwrap().decode().resources, resources);
+        assert_eq!(serde_json::from_value::<format::Trial>(written).unwrap().decode().resources, resources);
     }
 }
 
