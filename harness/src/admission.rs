@@ -12,6 +12,10 @@
 
 use std::time::Duration;
 
+use queuebench_harness::envelope::is_of_a_run;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::service::{ServiceConfig, check_names};
+use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest};
 use queuebench_model::{Durability, DurabilityFacts, Fact, Settings, Subject, Trial};
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
 use queuebench_queue::service::{self, Observed};
@@ -20,11 +24,7 @@ use queuebench_reports::run::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::envelope::is_of_a_run;
-use crate::profile::Profile;
 use crate::shard::recorded_durability;
-use crate::subject::service::{ServiceConfig, check_names};
-use crate::subject::{ClientSettings, Deployment, SubjectRequest};
 
 pub(crate) mod rows;
 pub(crate) mod store;

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use queuebench_harness::units::Span;
 use queuebench_queue::with_causes;
 use tokio_util::sync::CancellationToken;
 
@@ -12,7 +13,6 @@ use crate::exit::Exit;
 use crate::own_servers;
 use crate::run::testbed::command_folder::CommandFolder;
 use crate::ui::{printable, red, say};
-use crate::units::Span;
 
 mod agent;
 mod backends;

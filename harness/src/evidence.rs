@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use jiff::Timestamp;
+use queuebench_harness::plan::Plan;
 use queuebench_model::format;
 use serde_json::json;
 
-use crate::plan::Plan;
 use crate::shard::ShardOutput;
 
 const FORMAT: &str = "queuebench.evidence/1";

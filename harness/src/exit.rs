@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
+use queuebench_harness::profile::ProfileError;
 use queuebench_reports::folder::FolderError;
 use queuebench_reports::gate::GateError;
 
-use crate::profile::ProfileError;
 use crate::run::experiment::Usage;
 
 /// The program's exit codes. If several apply, the order of precedence is interrupted, violated, gate, missing,
@@ -35,7 +35,7 @@ impl Exit {
             cause.is::<Usage>()
                 || cause.is::<ProfileError>()
                 || cause.is::<GateError>()
-                || cause.is::<crate::subject::SettingsError>()
+                || cause.is::<queuebench_harness::subject::SettingsError>()
                 || cause.downcast_ref().is_some_and(is_unreadable_run)
         });
         if is_usage { Self::Usage } else { Self::Failed }

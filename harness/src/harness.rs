@@ -2,13 +2,14 @@
 
 use std::process::{ExitCode, Termination};
 
+use queuebench_harness::subject::custom::CustomBackend;
+
 use crate::cli::test_flags::{self, Wanted};
 use crate::cli::{Cli, print};
 use crate::exit::Exit;
 use crate::load_test::{self, LoadTest};
 use crate::program::{self, prepare_process};
 use crate::queue::client::Client;
-use crate::subject::custom::CustomBackend;
 
 /// The command line of `queuebench`, with backends of your own beside the built-in ones.
 ///

@@ -77,9 +77,6 @@ mod ui;
 mod victim;
 mod whole_file;
 
-use queuebench_harness::{clock, envelope, event, ledger, operation, plan, profile, subject, trial, units};
-use queuebench_stores::{cluster, consistency, store};
-
 pub use harness::Harness;
 pub use load_test::{Broker, BrokerBuilder, Error, ErrorKind, LoadTest, PhaseReport, Report, SubjectReport};
 #[doc(inline)]

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use queuebench_harness::handler::{Function, Job};
 use queuebench_harness::messages::MakeBody;
+use queuebench_harness::subject::Backend;
+use queuebench_harness::subject::custom::{CustomBackend, Scope};
+use queuebench_harness::units::Span;
 use queuebench_harness::user_code::{self, AnyStore, FaultFunction, Store};
 use toml::Value;
 
@@ -20,9 +23,6 @@ use crate::run::experiment::key_flags::{KeyFlag, quantity, within};
 use crate::run::experiment::scenario::Scenario;
 use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
-use crate::subject::Backend;
-use crate::subject::custom::{CustomBackend, Scope};
-use crate::units::Span;
 
 mod bench;
 mod broker;
@@ -611,8 +611,9 @@ impl fmt::Debug for LoadTest {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_harness::envelope::Stamp;
+
     use super::*;
-    use crate::envelope::Stamp;
     use crate::run::experiment::{Experiment, Remarks};
 
     fn resolve(test: &LoadTest) -> Experiment {

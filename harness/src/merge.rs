@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use queuebench_harness::ledger::Ledger;
+use queuebench_harness::plan::{Plan, Shard};
+use queuebench_harness::profile::Profile;
 use queuebench_model::histograms::{Histograms, Key};
 use queuebench_model::{Provisioner, Subject};
 use queuebench_queue::service::Gap;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use crate::evidence;
-use crate::ledger::Ledger;
-use crate::plan::{Plan, Shard};
-use crate::profile::Profile;
 use crate::shard::{self, Origin, ShardOutput};
 
 mod overlap;

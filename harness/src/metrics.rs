@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use queuebench_harness::counts::Counts;
+use queuebench_harness::event::{Event, Update};
+use queuebench_harness::profile::Profile;
 use queuebench_model::Phase;
 use queuebench_model::histograms::Histograms;
 use serde::{Deserialize, Serialize};
-
-use crate::event::{Event, Update};
-use crate::profile::Profile;
 
 mod endpoint;
 mod exposition;
@@ -166,8 +165,9 @@ impl Drop for TrialMetrics {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_harness::event::Snapshot;
+
     use super::*;
-    use crate::event::Snapshot;
 
     fn progress(rejected: u64, backlog: i64) -> Update {
         Update {

@@ -15,7 +15,7 @@ pub(crate) use pipeline::{Serve, serve};
 pub(crate) use queuebench_cluster::program::{Args as ClusterArgs, run as clusternode};
 pub(crate) use queuebench_kv::program::{Args as KvArgs, run as kvnode};
 
-use crate::subject::Backend;
+use queuebench_harness::subject::Backend;
 
 /// What a slim build answers when it is asked for more.
 pub(crate) const NOT_BUILT: &str = "this program was built without the feature `servers`: use `cargo queuebench`, or \

@@ -11,7 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::clock;
 use queuebench_harness::counts::Counters;
+use queuebench_harness::envelope::Envelope;
+use queuebench_harness::event::{Event, Order, Update};
+use queuebench_harness::ledger::Ledger;
+use queuebench_harness::plan::{Plan, Shard};
+use queuebench_harness::profile::{EndOrder, LoadEnd, MessageIds, Profile};
+use queuebench_harness::subject::{ClientSettings, QueueTrial, SubjectRequest};
+use queuebench_harness::trial::{ShardClocks, TrialConfig};
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{Durability, Fact};
@@ -20,14 +28,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::envelope::Envelope;
-use crate::event::{Event, Order, Update};
-use crate::ledger::Ledger;
-use crate::plan::{Plan, Shard};
-use crate::profile::{EndOrder, LoadEnd, MessageIds, Profile};
-use crate::subject::{ClientSettings, QueueTrial, SubjectRequest};
-use crate::trial::{ShardClocks, TrialConfig};
-use crate::{clock, whole_file};
+use crate::whole_file;
 
 mod operated;
 mod origin;
@@ -61,7 +62,7 @@ pub(crate) struct ShardSpec {
 }
 
 impl ShardSpec {
-    /// The first trial of a subject whose settings [`configure`](crate::subject::configure) made.
+    /// The first trial of a subject whose settings [`configure_at`](queuebench_harness::subject::configure_at) made.
     pub(crate) fn new(
         request: &SubjectRequest,
         config: serde_json::Value,

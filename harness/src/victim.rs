@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
+use queuebench_harness::profile::{Consumer, FaultKind, Profile};
+use queuebench_harness::subject::{Backend, ClientSettings};
 use queuebench_queue::client::{Client, Visit};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Producer, Queue, QueueConfig, Subscriber as _};
@@ -19,9 +21,6 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
-
-use crate::profile::{Consumer, FaultKind, Profile};
-use crate::subject::{Backend, ClientSettings};
 
 /// How long a victim may take to start working. Its process exits by itself after twice that time.
 const START_LIMIT: Duration = Duration::from_secs(30);
@@ -136,7 +135,7 @@ impl Work {
 
     async fn on(self, queue: impl Queue) -> anyhow::Result<()> {
         if self.kind == FaultKind::KillConsumer {
-            let mut options = crate::trial::subscription(self.trial_id, 0, 0);
+            let mut options = queuebench_harness::trial::subscription(self.trial_id, 0, 0);
             options.prefetch = self.prefetch.map_or(options.prefetch, |most| most as usize);
             let mut subscriber = queue.subscriber(options).await?;
             let _unacknowledged = subscriber.recv().await?;

@@ -1,13 +1,13 @@
 //! Examines a store that the run did not start.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::ClientSettings;
 use queuebench_queue::guest::Findings;
+use queuebench_stores::store::{Api, StoreAccess, StoreConfig, StoreOperation, Target};
 use queuebench_testcontainers::{External, Server};
 use serde_json::Value;
 
 use super::PROBE;
-use crate::profile::Profile;
-use crate::store::{Api, StoreAccess, StoreConfig, StoreOperation, Target};
-use crate::subject::ClientSettings;
 
 /// `None` if the subject is no store.
 pub(super) async fn examine_subject(config: &Value, profile: &Profile) -> Option<Findings> {
@@ -35,7 +35,8 @@ pub(super) fn version(findings: &Findings) -> Option<String> {
 
 async fn examine(config: StoreConfig, access: StoreAccess, operations: Vec<StoreOperation>) -> Findings {
     let target = Target::new(config, access);
-    let examined = tokio::task::spawn_blocking(move || crate::store::examine(&target, &operations));
+    let examined =
+        tokio::task::spawn_blocking(move || queuebench_stores::store::examine(&target, &operations));
     examined.await.unwrap_or_else(|error| {
         let mut findings = Findings::default();
         findings.obstacles.push(error.to_string());

@@ -1,10 +1,11 @@
 //! The hidden commands that `--on` runs on other machines.
 
+use queuebench_harness::units::Span;
+
 use super::stop_on_signal;
 use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::testbed::{agent, pod};
-use crate::units::Span;
 
 pub(super) fn serve(is_in_pod: bool) -> anyhow::Result<Exit> {
     runtime()?.block_on(async { agent::serve(is_in_pod, stop_on_signal()).await }).map(|()| Exit::Done)

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use clap::Args;
+use queuebench_harness::subject::{Backend, BackendName};
 use queuebench_testcontainers::{
     Availability, Extension, Provisioner, ProvisionerStatus, Server, StartOptions, survey,
 };
@@ -15,7 +16,6 @@ use crate::program::runtime;
 use crate::program::with_own_program;
 use crate::run::experiment::Usage;
 use crate::run::experiment::placement::PlacementOptions;
-use crate::subject::{Backend, BackendName};
 
 mod findings;
 pub(super) mod missing;
@@ -133,7 +133,7 @@ impl Backends {
         }
         row("program", "", "", "a command that a profile names, on one of these servers or its own");
         row("service", "", "", "your own service, which `queuebench load` reaches through its broker");
-        for custom in crate::subject::custom::all() {
+        for custom in queuebench_harness::subject::custom::all() {
             row(custom.name, "external", "", &format!("--at {}=ADDRESS", custom.name));
         }
         Ok(Exit::Done)

@@ -3,11 +3,11 @@
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
+use queuebench_harness::profile::builtin;
+use queuebench_harness::subject::BackendName;
 
 use super::{Cli, print};
 use crate::exit::Exit;
-use crate::profile::builtin;
-use crate::subject::BackendName;
 
 /// Arguments of `queuebench completions`.
 #[derive(Debug, Args)]

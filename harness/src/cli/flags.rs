@@ -7,9 +7,9 @@ use std::ffi::OsString;
 
 use clap::builder::Resettable;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use queuebench_harness::subject::BackendName;
 
 use crate::run::experiment::{Request, Usage};
-use crate::subject::BackendName;
 
 mod capacity;
 mod command;

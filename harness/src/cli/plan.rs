@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use queuebench_harness::profile::{Consumer, Profile};
+use queuebench_harness::subject::{Endpoints, Part, SubjectRequest, configure_at};
 use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
@@ -10,13 +12,11 @@ use super::flags::ServerFlags;
 use super::print;
 use crate::admission;
 use crate::exit::Exit;
-use crate::profile::{Consumer, Profile};
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::ServerOptions;
 use crate::run::experiment::{Remarks, Usage};
 use crate::shard::ShardSpec;
-use crate::subject::{Endpoints, Part, SubjectRequest, configure_at};
 use crate::ui::{say, warn};
 
 /// How long an external server may take to respond.

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use queuebench_harness::profile::{Profile, builtin};
+use queuebench_harness::units::Span;
 
 use super::print;
 use crate::exit::Exit;
-use crate::profile::{Profile, builtin};
 use crate::run::experiment::key_flags::trials_word;
 use crate::run::experiment::{Remarks, checks, programs, systems};
 use crate::ui::{say, warn};
-use crate::units::Span;
 
 /// The built-in profiles.
 #[derive(Debug, Subcommand)]

@@ -5,22 +5,22 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
+use queuebench_harness::event::{Order, Update};
+use queuebench_harness::plan;
+use queuebench_harness::profile::LoadEnd;
+use queuebench_harness::subject::ClientSettings;
+use queuebench_harness::trial::ShardClocks;
 use queuebench_reports::run::{Run, WarningCode};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{print, stop_on_signal};
-use crate::event::{Order, Update};
 use crate::exit::Exit;
 use crate::merge::Merged;
 use crate::metrics::{Endpoint, parse_address};
-use crate::plan;
-use crate::profile::LoadEnd;
 use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted};
 use crate::shard::{self, Coordination, Input, ShardSpec};
-use crate::subject::ClientSettings;
-use crate::trial::ShardClocks;
 
 /// One shard of one trial.
 #[derive(Debug, Args)]

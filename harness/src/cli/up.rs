@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
+use queuebench_harness::subject::BackendName;
 use queuebench_testcontainers::{
     Extension, Needs, Provisioner, Running, Server, StartOptions, start, start_cluster,
 };
@@ -14,7 +15,6 @@ use super::{print, stop_on_signal};
 use crate::exit::Exit;
 use crate::program::{runtime, with_own_program};
 use crate::run::experiment::Usage;
-use crate::subject::BackendName;
 use crate::ui::{Ui, say, server_line};
 
 /// The default number of members.

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use queuebench_stores::consistency::{STEPS_MAX, Verdict, history, judge};
 
 use super::print;
-use crate::consistency::{STEPS_MAX, Verdict, history, judge};
 use crate::exit::Exit;
 use crate::run::experiment::Usage;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Parser as _;
+use queuebench_harness::clock;
 use queuebench_queue::with_causes;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
@@ -12,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Cli, flags, stop_on_signal};
-use crate::clock;
 use crate::exit::Exit;
 use crate::metrics::Metrics;
 use crate::program::runtime;

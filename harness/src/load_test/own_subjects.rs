@@ -1,9 +1,10 @@
 //! Makes a test's operations or stores the subjects of its request, and refuses what they cannot use.
 
+use queuebench_harness::subject::BackendName;
+
 use super::{Error, LoadTest};
 use crate::run::experiment::key_flags::SystemKind;
 use crate::run::experiment::{Experiment, Request, quoted};
-use crate::subject::BackendName;
 
 /// Names go into gates, tables and file names.
 pub(super) const NAME_CHARS_MAX: usize = 60;

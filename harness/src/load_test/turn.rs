@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use queuebench_harness::subject::custom::Scope;
 use queuebench_reports::run::{Warning, WarningCode};
 use tokio_util::sync::CancellationToken;
 
-use crate::subject::custom::Scope;
 use crate::ui::say;
 
 /// How often a load test that waits for its turn asks again.

@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use queuebench_harness::profile::Profile;
 use queuebench_model::ProbeKind;
 use queuebench_queue::with_causes;
 use queuebench_reports::record::Calibration;
@@ -20,7 +21,6 @@ use super::testbed::benchmark::{Benchmark, TrialResult};
 use super::testbed::trial_process::TrialParams;
 use super::testbed::warm_up::WarmUpPlan;
 use super::trial::calibrate;
-use crate::profile::Profile;
 use crate::ui::{TrialBar, Ui};
 
 mod any_testbed;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use queuebench_harness::profile::{FaultKind, Profile};
+use queuebench_harness::subject::{Deployment, SubjectRequest, configure_at};
 use queuebench_model::{DeliveryVerdict, Doubt, Durability, Subject};
 use queuebench_queue::with_causes;
 use queuebench_reports::run::Warning;
@@ -14,9 +16,7 @@ use super::experiment::record::visible_settings;
 use super::trial::remote::Machines;
 use super::trial::shards::Finished;
 use crate::admission;
-use crate::profile::{FaultKind, Profile};
 use crate::run::experiment::Isolation;
-use crate::subject::{Deployment, SubjectRequest, configure_at};
 use crate::ui::{TrialBar, Ui};
 
 pub(crate) mod agent;

@@ -4,17 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use queuebench_harness::event::Event;
+use queuebench_harness::plan::Plan;
+use queuebench_harness::subject::ClientSettings;
+use queuebench_harness::trial::TrialConfig;
 use queuebench_model::Durability;
 use queuebench_model::histograms::Histograms;
+use queuebench_stores::cluster::{self, ClusterConfig};
+use queuebench_stores::store::{self, Target};
 use tokio_util::sync::CancellationToken;
 
 use super::ShardOutput;
-use crate::cluster::{self, ClusterConfig};
-use crate::event::Event;
-use crate::plan::Plan;
-use crate::store::{self, Target};
-use crate::subject::ClientSettings;
-use crate::trial::TrialConfig;
 
 /// Runs the trial, if `client` is that of a subject that answers requests. `None` for a queue.
 pub(super) fn run(

@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use queuebench_harness::profile::{Payload, Profile};
 use queuebench_model::Settings;
 use queuebench_reports::record::Environment;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,6 @@ use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::ShardSpec;
-use crate::profile::{Payload, Profile};
 use crate::run::environment;
 use crate::run::experiment::record::visible_settings;
 use crate::run::experiment::secrets;

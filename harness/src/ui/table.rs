@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
+use queuebench_harness::event::Snapshot;
 use queuebench_reports::so_far::Column;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::count;
-use crate::event::Snapshot;
 use crate::run::experiment::preview::between;
 
 /// The table is never wider.

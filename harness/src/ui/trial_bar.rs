@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
+use queuebench_harness::event::{Event, Snapshot};
+use queuebench_harness::operation::functions::NO_PROMISE;
 use queuebench_model::{Outcome, Trial};
 
 use super::heartbeat::Heartbeat;
 use super::table::Activity;
 use super::{Ui, count, latency, style};
-use crate::event::{Event, Snapshot};
-use crate::operation::functions::NO_PROMISE;
 
 /// Without a terminal, a trial logs its progress this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -155,9 +155,9 @@ impl TrialBar {
             }
             Event::Started { at_ns, .. } => state.starts_ns.get_or_insert([*at_ns; 2])[1] = *at_ns,
             Event::Progress(snapshot) => {
-                let earlier_s = state
-                    .starts_ns
-                    .map_or(0.0, |[first, latest]| crate::clock::seconds(latest.saturating_sub(first)));
+                let earlier_s = state.starts_ns.map_or(0.0, |[first, latest]| {
+                    queuebench_harness::clock::seconds(latest.saturating_sub(first))
+                });
                 let snapshot = &Snapshot { elapsed_s: snapshot.elapsed_s + earlier_s, ..*snapshot };
                 let rate_per_s = state.mean_rate_with(snapshot.rate_per_s);
                 let text = self.text(&state.phase, &Snapshot { rate_per_s, ..*snapshot });

@@ -1,10 +1,10 @@
 //! Says at the start of a run what this machine lacks for its servers.
 
+use queuebench_harness::subject::{Deployment, Part, SubjectRequest};
 use queuebench_testcontainers::{StartOptions, Via, missing_tools};
 
 use crate::program::with_own_program;
 use crate::run::experiment::Experiment;
-use crate::subject::{Deployment, Part, SubjectRequest};
 
 /// Lines with all that is missing, and one command that gets it. A server with an address or a program needs nothing.
 pub(in crate::cli) async fn lines(experiment: &Experiment) -> Vec<String> {

@@ -1,6 +1,8 @@
 //! The flags of `queuebench capacity`.
 
 use clap::Args;
+use queuebench_harness::subject::BackendName;
+use queuebench_harness::units::{Rate, Span};
 use queuebench_reports::gate::Slo;
 
 use super::load::KeyFlags;
@@ -9,8 +11,6 @@ use super::run::RunFlags;
 use super::{Output, set_value};
 use crate::run::experiment::Request;
 use crate::run::experiment::capacity::SearchOptions;
-use crate::subject::BackendName;
-use crate::units::{Rate, Span};
 
 /// Arguments of `queuebench capacity`.
 #[derive(Debug, Args)]

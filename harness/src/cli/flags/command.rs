@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use queuebench_harness::subject::BackendName;
 
 use super::capacity::Capacity;
 use super::load::LoadFlags;
@@ -12,7 +13,6 @@ use super::service::ServiceFlags;
 use super::{Output, set};
 use crate::run::experiment::pipeline::PipelineOptions;
 use crate::run::experiment::{Kind, Request};
-use crate::subject::BackendName;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

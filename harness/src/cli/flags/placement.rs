@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use queuebench_harness::units::Span;
 
 use super::set;
 use crate::run::experiment::placement::{On, PlacementOptions, parse_on};
-use crate::units::Span;
 
 #[derive(Debug, Args)]
 pub(crate) struct PlacementFlags {

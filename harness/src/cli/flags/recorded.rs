@@ -2,9 +2,9 @@
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use queuebench_harness::units::Span;
 
 use crate::run::experiment::command_line::Flags;
-use crate::units::Span;
 
 /// A group of flags that parses as `T` does.
 #[derive(Debug)]

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
+use queuebench_harness::units::Span;
 use queuebench_reports::run::parse_name;
 
 use super::placement::PlacementFlags;
@@ -15,7 +16,6 @@ use crate::run::experiment::assignment::Assignment;
 use crate::run::experiment::gate_options::GateOptions;
 use crate::run::experiment::scenario::Scenario;
 use crate::run::experiment::{RUNS_FOLDER, Request};
-use crate::units::Span;
 
 /// Flags shared by `compare`, `run` and `capacity`.
 #[derive(Debug, Args)]

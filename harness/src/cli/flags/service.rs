@@ -4,11 +4,11 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
+use queuebench_harness::profile::MessageSource;
+use queuebench_harness::subject::service::{Expectation, IdPlace, Then};
+use queuebench_harness::units::Span;
 
-use crate::profile::MessageSource;
 use crate::run::experiment::service::ServiceOptions;
-use crate::subject::service::{Expectation, IdPlace, Then};
-use crate::units::Span;
 
 /// The messages of a service, where they go, and what shows that it is done with them.
 #[derive(Debug, Args)]

@@ -4,6 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use queuebench_harness::profile::{FaultTarget, Profile, ScheduledFault};
+use queuebench_harness::subject::{Backend, BackendName, Deployment, SubjectRequest};
+use queuebench_harness::units::Size;
 use queuebench_testcontainers::{Running, Via};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot};
@@ -13,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::BrokerBuilder;
 use crate::load_test::runner::target_folder;
 use crate::load_test::{Error, ErrorKind};
-use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::program;
 use crate::run::experiment::assignment::read_value;
 use crate::run::experiment::checks::check_settings;
@@ -24,9 +26,7 @@ use crate::run::experiment::{Remarks, faults, servers};
 use crate::run::testbed::deployment::read_back;
 use crate::run::testbed::servers::{Provisioning, Servers};
 use crate::run::trial::nemesis::{LEADER_LIMIT, ServerSet};
-use crate::subject::{Backend, BackendName, Deployment, SubjectRequest};
 use crate::ui::{Ui, say};
-use crate::units::Size;
 
 /// The pause between two queries for the queue's leader.
 const LEADER_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,5 +1,6 @@
 //! The stages that follow a point's first trials: the search for headroom, and the soak test, which is called a *hold*.
 
+use queuebench_harness::profile::{Phase, RateShape};
 use queuebench_model::{Capacity, HoldResult, Subject, Verdict};
 use queuebench_reports::conclusion::Curve;
 use queuebench_reports::gate::Slo;
@@ -11,7 +12,6 @@ use super::journal::{Journal, summarized};
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
 use super::{AnyTestbed, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
-use crate::profile::{Phase, RateShape};
 use crate::run::experiment::curve::{self, CurveTask};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::experiment::{CapacityTask, Point, Task};

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::Context as _;
+use queuebench_harness::clock::{self, Nanos};
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{DeliveryVerdict, Stage, Subject, When};
 use queuebench_reports::answer::answer;
@@ -12,12 +13,11 @@ use queuebench_reports::folder::{REPORT_FILE, RunFolder};
 use queuebench_reports::gate::{judge_growth, leave_out_unreached};
 use queuebench_reports::render;
 use queuebench_reports::run::{Run, Skipped, Warning, WarningCode};
+use queuebench_stores::consistency::Verdict;
 
 use super::RunReport;
 use super::schedule::{Keep, Purpose};
 use crate::admission;
-use crate::clock::{self, Nanos};
-use crate::consistency::Verdict;
 use crate::run::experiment::record::short_id;
 use crate::run::experiment::{Gates, Point, secrets};
 use crate::run::testbed::benchmark::{RunOutput, TrialResult};

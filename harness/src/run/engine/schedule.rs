@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
 use queuebench_model::ProbeKind;
 use queuebench_reports::run::Run;
 
-use crate::profile::Profile;
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 

@@ -1,13 +1,13 @@
 //! The one way to a key of the profile or of a subject. A flag, `--set`, a value of `--sweep` and a method of `LoadTest`
 //! each become an [`Assignment`], and [`apply`] sets them.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{SettingsError, SubjectRequest};
 use toml::Value;
 
 use super::key::Key;
 use super::key_flags::KeyFlag;
 use super::usage::{Names, Usage};
-use crate::profile::Profile;
-use crate::subject::{SettingsError, SubjectRequest};
 
 /// [`choose_reading`] tries every combination of so many values that may be meant as text.
 const AMBIGUOUS_VALUES_MAX: usize = 6;

@@ -1,5 +1,7 @@
 //! Builds the load of a point from the profile and the assignments. Every point comes from here.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_reports::run::Run;
 
 use super::assignment::{self, Assignment};
@@ -10,8 +12,6 @@ use super::point::Point;
 use super::servers::Sources;
 use super::usage::{Remarks, Usage};
 use super::{checks, scenario, workers};
-use crate::profile::Profile;
-use crate::subject::SubjectRequest;
 
 /// The name of a changed load begins with so many bytes of the profile's, and then has a hash.
 const NAME_START_BYTES: usize = 33;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{FaultAction, Profile, ScheduledFault};
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::Span;
 use queuebench_harness::user_code::UserCode;
 
 use super::assignment::{self, Assignment};
 use super::gates::Gates;
 use super::usage::Usage;
-use crate::profile::{FaultAction, Profile, ScheduledFault};
-use crate::subject::SubjectRequest;
-use crate::units::Span;
 
 #[derive(Debug, Default)]
 pub(crate) struct Caller {

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, BackendName};
+use queuebench_harness::units::{Rate, Span};
 use queuebench_queue::Durability;
 use queuebench_reports::gate::Slo;
 
@@ -15,9 +18,6 @@ use super::question::{QuestionOptions, check_metrics};
 use super::usage::{Remarks, Usage};
 use super::{folder_profile, systems};
 use crate::capacity::Bounds;
-use crate::profile::Profile;
-use crate::subject::{Backend, BackendName};
-use crate::units::{Rate, Span};
 
 /// The trials that confirm a rate, unless `--trials` gives their number.
 const CONFIRMATIONS: u32 = 3;

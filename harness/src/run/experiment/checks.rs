@@ -1,5 +1,10 @@
 //! What a run checks before it starts anything, and `profiles check` with it.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{
+    BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
+};
+use queuebench_harness::units::Size;
 use queuebench_reports::gate::Gate;
 use queuebench_testcontainers::{Server, Via};
 
@@ -9,11 +14,6 @@ use super::servers::{Sources, has_own_address};
 use super::systems::subjects_of;
 use super::usage::{Remarks, Usage};
 use super::{faults, platform};
-use crate::profile::Profile;
-use crate::subject::{
-    BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
-};
-use crate::units::Size;
 
 /// Refuses a profile that `run` refuses. One without subjects may be meant for any `--backends`, so what only the
 /// default subjects cannot do is a warning.

@@ -1,6 +1,8 @@
 //! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the comparison of a load test's own code.
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, BackendName, SubjectRequest};
 use queuebench_queue::Durability;
 
 use super::command_line::{flag, quoted};
@@ -9,8 +11,6 @@ use super::key_flags::{Scope, SystemKind};
 use super::load::LoadOptions;
 use super::systems::{has_test_store, subjects_of};
 use super::usage::Usage;
-use crate::profile::Profile;
-use crate::subject::{Backend, BackendName, SubjectRequest};
 
 /// The default load of a load test's store.
 pub(super) const TEST_STORE_PROFILE: &str = "kv-mixed";

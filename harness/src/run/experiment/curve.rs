@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Consumers, Model, Phase, Profile, RateShape};
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::{Rate, Span};
+
 use super::probe::{typical_phase, with_only_phase};
-use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
-use crate::subject::SubjectRequest;
-use crate::units::{Rate, Span};
 
 /// The name of a hold's phase, and the beginning of each step's.
 const PHASE: &str = "curve";
@@ -195,7 +196,7 @@ mod tests {
 
     #[test]
     fn every_built_in_load_can_be_climbed() {
-        for name in crate::profile::builtin::names() {
+        for name in queuebench_harness::profile::builtin::names() {
             let profile = Profile::load(name, |_| ()).unwrap();
             let task = CurveTask::for_profile(&profile).unwrap();
             let climb = task.climb(&profile, &[task.first_per_s, 7e5]);

@@ -1,9 +1,10 @@
 //! What each kind of run chooses for itself.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
+
 use super::folder_profile;
 use super::point::Task;
-use crate::profile::Profile;
-use crate::subject::SubjectRequest;
 
 /// The subjects and the profile of a run, before the flags of the load and of the servers change them.
 pub(super) struct Draft {

@@ -1,12 +1,12 @@
 //! Checks that this machine can inject a profile's faults, and that a subject can get each of them.
 
+use queuebench_harness::profile::{FaultTarget, Profile, ScheduledFault};
+use queuebench_harness::subject::{Backend, Deployment, Part, Replicas, SubjectRequest};
 use queuebench_testcontainers::{Disk, Release, Server, Via};
 
 use super::point::Point;
 use super::servers::Sources;
 use super::usage::{Names, Usage};
-use crate::profile::{FaultTarget, Profile, ScheduledFault};
-use crate::subject::{Backend, Deployment, Part, Replicas, SubjectRequest};
 use crate::victim::Victim;
 
 mod upgrades;

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
 use queuebench_testcontainers::ServerSetup;
@@ -15,8 +17,6 @@ use super::command_line::sweep_flags;
 use super::gate_options::needs_baseline;
 use super::point::Point;
 use super::secrets;
-use crate::profile::Profile;
-use crate::subject::{Deployment, SubjectRequest};
 
 mod inputs;
 

@@ -5,6 +5,8 @@
 use std::path::Path;
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::{Model, Phase, Profile};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::Storage;
 
 use super::point::Point;
@@ -12,8 +14,6 @@ use super::probe::hold_profile;
 use super::resolved::Experiment;
 use super::room::{Space, rough_size};
 use super::servers::Sources;
-use crate::profile::{Model, Phase, Profile};
-use crate::subject::SubjectRequest;
 
 /// A closed phase is mentioned if it would fill the space at a rate below this one.
 const LIKELY_RATE_PER_S: f64 = 1e6;

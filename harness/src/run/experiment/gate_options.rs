@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use queuebench_harness::profile::RunnerFiles;
 use queuebench_reports::folder::{RECORD_FILE, RunFolder};
 use queuebench_reports::gate::Gate;
 use queuebench_reports::record::Run;
@@ -9,7 +10,6 @@ use queuebench_reports::sweep::{POINTS_FOLDER, is_sweep};
 
 use super::gates::Gates;
 use super::usage::Usage;
-use crate::profile::RunnerFiles;
 
 /// Conditions on a run.
 #[derive(Clone, Debug, Default)]

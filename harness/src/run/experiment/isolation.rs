@@ -1,13 +1,13 @@
 //! Whether an experiment needs processes of its own. That is all that differs between the command line and the library.
 
 use queuebench_harness::messages::Messages;
+use queuebench_harness::subject::{Backend, Deployment, SubjectRequest};
 use queuebench_reports::run::{Warning, WarningCode};
 use queuebench_testcontainers::Server;
 
 use super::point::Point;
 use super::resolved::{Experiment, Isolation};
 use super::usage::Usage;
-use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::victim::Victim;
 
 impl Experiment {

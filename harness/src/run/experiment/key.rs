@@ -1,9 +1,8 @@
 //! A key of a profile or of a subject, named on the command line: finds what it means, and sets it.
 
+use queuebench_harness::profile::{Model, Phase, Profile, ProfileSection};
+use queuebench_harness::subject::{BackendName, Deployment, SubjectRequest};
 use toml::{Table, Value};
-
-use crate::profile::{Model, Phase, Profile, ProfileSection};
-use crate::subject::{BackendName, Deployment, SubjectRequest};
 
 /// The profile's lists of tables.
 const LISTS: [&str; 3] = ["phase", "fault", "user"];

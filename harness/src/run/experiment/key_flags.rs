@@ -7,11 +7,10 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::units::{Rate, Size, Span};
 use queuebench_model::AUTO;
 use toml::Value;
-
-use crate::profile::Profile;
-use crate::units::{Rate, Size, Span};
 
 #[derive(Debug)]
 pub(crate) struct KeyFlag {

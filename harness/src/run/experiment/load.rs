@@ -3,15 +3,16 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::{Rate, Span};
+
 use super::assignment::{self, Assignment, Origin};
 use super::key::Key;
 use super::key_flags::{KeyFlag, Scope, SystemKind};
 use super::scenario::Scenario;
 use super::secrets;
 use super::usage::{Remarks, Usage};
-use crate::profile::Profile;
-use crate::subject::SubjectRequest;
-use crate::units::{Rate, Span};
 
 /// A p99 needs about so many messages in a trial.
 const MESSAGES_MIN: f64 = 1_000.0;

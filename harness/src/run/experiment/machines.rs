@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Part, Replicas, SubjectRequest};
 use queuebench_testcontainers::{Server, Via};
 
 use super::placement::{On, Placement, PlacementOptions, WholeCommand, left_behind};
@@ -11,10 +13,8 @@ use super::preview;
 use super::resolved::Experiment;
 use super::servers::ServerOptions;
 use super::usage::Usage;
-use crate::profile::Profile;
 use crate::run::trial::remote::protocol::command::KEEPING;
 use crate::shard::files_of;
-use crate::subject::{Part, Replicas, SubjectRequest};
 
 /// Spreads a profile with one shard over all hosts of `--on ssh:`.
 pub(super) fn give_each_host_a_shard(

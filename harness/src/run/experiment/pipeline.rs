@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, BackendName, SubjectRequest};
+use queuebench_harness::units::Span;
 use queuebench_queue::Durability;
 
 use super::command_line::flag;
@@ -10,9 +13,6 @@ use super::compare::{list, or_usual};
 use super::draft::Draft;
 use super::load::LoadOptions;
 use super::usage::Usage;
-use crate::profile::Profile;
-use crate::subject::{Backend, BackendName, SubjectRequest};
-use crate::units::Span;
 
 /// The profile of `--soak`.
 pub(super) const SOAK_PROFILE: &str = "pipeline-soak";

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use queuebench_harness::units::Span;
 use queuebench_testcontainers::{External, Server};
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,6 @@ use super::record::uuid_seed;
 use super::usage::Usage;
 use crate::program::runtime;
 use crate::run::trial::remote::protocol::command::{KEEPING, NAME_PREFIX};
-use crate::units::Span;
 use kubectl::Kubectl;
 use manifest::JobOptions;
 use ssh::Ssh;

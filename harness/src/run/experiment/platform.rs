@@ -1,5 +1,7 @@
 //! Refuses what this system cannot do, before anything starts. `faults::check` refuses disk faults, since it tries a mount.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, SubjectRequest};
 use queuebench_os::{LinuxOnly, NeedsLinux};
 use queuebench_testcontainers::{Server, Via};
 use rustix::process::{Resource, getrlimit};
@@ -7,8 +9,6 @@ use rustix::process::{Resource, getrlimit};
 use super::faults::targets;
 use super::servers::Sources;
 use super::usage::Usage;
-use crate::profile::Profile;
-use crate::subject::{Backend, SubjectRequest};
 
 /// Refuses the faults and servers that need Linux. With `--via auto`, only the start shows whether a server becomes a child
 /// process, and so refuses it then.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Consumers, Model, Phase, Profile, RateShape};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_reports::objective::Objective;
 
 use super::curve::CurveTask;
 use super::gates::Gates;
 use super::probe::CapacityTask;
-use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
-use crate::subject::SubjectRequest;
 
 /// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.
 const SLACK: Duration = Duration::from_secs(120);

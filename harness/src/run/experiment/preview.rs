@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Profile, builtin};
+use queuebench_harness::subject::{Deployment, Replicas, SubjectRequest};
+use queuebench_harness::units::Span;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::sweep::label;
 
@@ -12,10 +15,7 @@ use super::remote_servers::describe_phase;
 use super::resolved::Experiment;
 use super::workers::time_behind;
 use super::{service, sweep};
-use crate::profile::{Profile, builtin};
 use crate::run::testbed::warm_up::WarmUpPlan;
-use crate::subject::{Deployment, Replicas, SubjectRequest};
-use crate::units::Span;
 
 /// A run that is planned for longer than this names a shorter one.
 const LONG_RUN: Duration = Duration::from_secs(5 * 60);

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Consumers, Model, Phase, Profile, RateShape};
+use queuebench_harness::units::{Rate, Span};
 use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 
 use crate::capacity::Bounds;
-use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
-use crate::units::{Rate, Span};
 
 /// The measured phase of every trial of a search.
 const PHASE: &str = "probe";
@@ -196,8 +196,9 @@ pub(crate) fn per_second(rate: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_harness::plan::{Schedule, Shard};
+
     use super::*;
-    use crate::plan::{Schedule, Shard};
 
     fn held(rate: &str, rest: &str) -> (Profile, Profile) {
         let text = format!(

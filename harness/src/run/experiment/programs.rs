@@ -2,13 +2,13 @@
 //! and `image` were released without that need, so they are only printed.
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::program::ProgramConfig;
+use queuebench_harness::subject::{ClientSettings, Deployment, Endpoints, SubjectRequest, configure_at};
 
 use super::resolved::Experiment;
 use super::secrets;
 use super::usage::Usage;
-use crate::profile::Profile;
-use crate::subject::program::ProgramConfig;
-use crate::subject::{ClientSettings, Deployment, Endpoints, SubjectRequest, configure_at};
 
 /// Lines with all that the subjects run. Control characters are escaped, so a profile cannot hide a part of it.
 pub(crate) fn commands(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {

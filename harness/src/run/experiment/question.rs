@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Phase, Profile, RateShape, Work};
+use queuebench_harness::units::Span;
 use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::Objective;
@@ -15,8 +17,6 @@ use super::servers::Sources;
 use super::usage::{Remarks, Usage};
 use super::workers::{constant_rate, highest_limit_per_s};
 use crate::capacity::{Bounds, round_rate};
-use crate::profile::{Phase, Profile, RateShape, Work};
-use crate::units::Span;
 
 const HEADROOM_DEFAULT: f64 = 10.0;
 /// The search for one subject's headroom may take as long as this many of its trials.

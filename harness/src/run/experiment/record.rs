@@ -1,13 +1,13 @@
 //! The parts of a record that need no measurement.
 
+use queuebench_harness::clock;
+use queuebench_harness::plan::mix;
+use queuebench_harness::subject::ClientSettings;
 use queuebench_model::Settings;
+use queuebench_stores::cluster::ClusterConfig;
 use serde_json::{Value, json};
 
 use super::secrets;
-use crate::clock;
-use crate::cluster::ClusterConfig;
-use crate::plan::mix;
-use crate::subject::ClientSettings;
 
 /// A subject's configuration as the record shows it: without secrets and the names that differ from trial to trial.
 pub(crate) fn visible_settings(config: &Value) -> Settings {

@@ -4,11 +4,11 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use queuebench_harness::profile::{Model, Phase, Profile};
 use queuebench_queue::address::elsewhere;
 use queuebench_testcontainers::{External, Server};
 use tokio_util::sync::CancellationToken;
 
-use crate::profile::{Model, Phase, Profile};
 use crate::ui::say;
 
 /// How long the user has to cancel the run.

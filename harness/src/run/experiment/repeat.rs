@@ -2,6 +2,7 @@
 //!
 //! A flag that is in none of the lists below is left out. That is for flags like `--out`, which change no figure.
 
+use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::assignment::Assignment;
@@ -13,7 +14,6 @@ use super::key::is_key_of_fault;
 use super::key_flags::{KeyFlag, Scope, trials_word};
 use super::request::Request;
 use super::servers::Sources;
-use crate::subject::{Deployment, SubjectRequest};
 
 const FAULTS: &[&str] = &["faults", "upgrade-to"];
 /// What no profile can say, in the order of the command.

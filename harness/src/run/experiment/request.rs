@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::subject::BackendName;
+
 use super::caller::Caller;
 use super::capacity::SearchOptions;
 use super::command_line::Flags;
@@ -12,7 +14,6 @@ use super::placement::PlacementOptions;
 use super::question::QuestionOptions;
 use super::servers::ServerOptions;
 use super::service::ServiceOptions;
-use crate::subject::BackendName;
 
 /// Where run folders go by default.
 pub(crate) const RUNS_FOLDER: &str = "reports/runs";

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::profile::{Profile, RateShape, builtin};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_model::AUTO;
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{Axis, label};
@@ -21,8 +23,6 @@ use super::{
     capacity, checks, compare, faults, machines, pipeline, platform, repeat, service, set, standard, sweep,
     systems,
 };
-use crate::profile::{Profile, RateShape, builtin};
-use crate::subject::SubjectRequest;
 
 impl Request {
     /// Reads the profile and checks everything that can be checked without a server.

@@ -3,6 +3,8 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::gate::Gate;
@@ -14,9 +16,7 @@ use super::gates::Gates;
 use super::placement::{Placement, Whereabouts};
 use super::point::{Point, Task};
 use super::servers::Sources;
-use crate::profile::Profile;
 use crate::run::trial::calibrate::Length;
-use crate::subject::SubjectRequest;
 
 pub(crate) struct Experiment {
     /// What the user calls the run.

@@ -3,10 +3,9 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use queuebench_harness::profile::{FaultAction, FaultKind, FaultTarget, Model, Profile, ScheduledFault};
+use queuebench_harness::units::Span;
 use queuebench_testcontainers::Degradation;
-
-use crate::profile::{FaultAction, FaultKind, FaultTarget, Model, Profile, ScheduledFault};
-use crate::units::Span;
 
 /// What a slow link adds to each packet, and a slow disk to each flush.
 const DELAY: Duration = Duration::from_millis(50);

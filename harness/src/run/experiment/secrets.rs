@@ -1,10 +1,9 @@
 //! Hides secrets in a record. Records are meant to be shared, and a profile may hold credentials.
 
+use queuebench_harness::profile::{Profile, is_credential};
+use queuebench_harness::subject::Deployment;
 use queuebench_testcontainers::External;
 use serde_json::Value;
-
-use crate::profile::{Profile, is_credential};
-use crate::subject::Deployment;
 
 pub(super) const HIDDEN: &str = "***";
 

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::subject::{Backend, BackendName, Deployment, Replicas, SubjectRequest};
 use queuebench_queue::Durability;
+use queuebench_stores::cluster::ClusterConfig;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::usage::{Remarks, Usage};
-use crate::cluster::ClusterConfig;
-use crate::subject::{Backend, BackendName, Deployment, Replicas, SubjectRequest};
 
 /// The environment variable that stands in for `--data-dir`.
 pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";

@@ -3,6 +3,10 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use queuebench_harness::profile::{MessageSource, Profile};
+use queuebench_harness::subject::service::{Expectation, IdPlace, ServiceConfig, Then, show};
+use queuebench_harness::subject::{Backend, SubjectRequest};
+use queuebench_harness::units::Span;
 use queuebench_queue::service::ALL_KEYS;
 use queuebench_testcontainers::{Server, Via};
 use toml::Value;
@@ -15,10 +19,6 @@ use super::point::{Point, Task};
 use super::secrets;
 use super::servers::ServerOptions;
 use super::usage::{Remarks, Usage};
-use crate::profile::{MessageSource, Profile};
-use crate::subject::service::{Expectation, IdPlace, ServiceConfig, Then, show};
-use crate::subject::{Backend, SubjectRequest};
-use crate::units::Span;
 
 const COMPARED: &str = "services";
 pub(super) const DEFAULT_PROFILE_NAME: &str = "load";

@@ -1,5 +1,7 @@
 //! `--set`: gives a key of the profile or of a subject one value, for the whole run.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::Deployment;
 use queuebench_queue::with_causes;
 
 use super::assignment::{Assignment, choose_reading};
@@ -11,8 +13,6 @@ use super::load::LoadOptions;
 use super::point::Point;
 use super::servers::ServerOptions;
 use super::usage::{Remarks, Usage};
-use crate::profile::Profile;
-use crate::subject::Deployment;
 
 /// Checks the keys and values of `--set`. Returns them with the reading of each value that its key takes.
 pub(super) fn resolve(

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Profile, ProfileError};
+use queuebench_harness::units::Span;
 use queuebench_model::TRIALS_MIN;
 
 use super::gates::Gates;
-use crate::profile::{Profile, ProfileError};
-use crate::units::Span;
 
 /// Time for one broker's start, warm-up and about a dozen trials.
 const BUDGET_PER_BROKER: Duration = Duration::from_secs(95);

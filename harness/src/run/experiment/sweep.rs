@@ -1,5 +1,8 @@
 //! `--sweep`: turns keys and values into points, and checks every point before anything starts.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::{Rate, Size, Span};
 use queuebench_queue::with_causes;
 use queuebench_reports::sweep::{AXES_MAX, Axis, POINTS_MAX, combinations, label};
 
@@ -11,9 +14,6 @@ use super::secrets;
 use super::servers::ServerOptions;
 use super::set::refuse_other_setter;
 use super::usage::{Remarks, Usage};
-use crate::profile::Profile;
-use crate::subject::SubjectRequest;
-use crate::units::{Rate, Size, Span};
 
 /// The servers of all points run at once.
 const DEPLOYMENTS_MAX: usize = 4;

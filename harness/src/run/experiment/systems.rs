@@ -1,13 +1,13 @@
 //! Fits the flags and profiles of a run to the subjects that are no queues: pipelines, stores and clusters.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, BackendName, Family, SubjectRequest};
 use queuebench_queue::Durability;
 use queuebench_reports::gate::Slo;
+use queuebench_stores::cluster::ClusterOperation;
+use queuebench_stores::store::StoreOperation;
 
 use super::usage::{Remarks, Usage};
-use crate::cluster::ClusterOperation;
-use crate::profile::Profile;
-use crate::store::StoreOperation;
-use crate::subject::{Backend, BackendName, Family, SubjectRequest};
 
 fn is_queue(subject: &SubjectRequest) -> bool {
     let traits = subject.backend.traits();

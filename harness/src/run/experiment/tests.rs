@@ -87,7 +87,7 @@ fn refusal(flags: &str) -> String {
 
 #[test]
 fn every_flag_of_the_table_sets_a_key() {
-    let profile = crate::profile::Profile::load("steady", |_| ()).unwrap();
+    let profile = queuebench_harness::profile::Profile::load("steady", |_| ()).unwrap();
     for flag in super::key_flags::KEY_FLAGS {
         assert!(super::key::Key::find(flag.key, &profile, &[]).is_ok(), "{}", flag.key);
     }

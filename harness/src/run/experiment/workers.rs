@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{FaultKind, Model, Phase, Profile, RateShape};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::Server;
-
-use crate::profile::{FaultKind, Model, Phase, Profile, RateShape};
-use crate::subject::SubjectRequest;
 
 /// The drain deadline grows up to this for the backlog of overloaded workers.
 const DRAIN_MAX: Duration = Duration::from_secs(600);

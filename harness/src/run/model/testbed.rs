@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use queuebench_harness::clock::nanos;
+use queuebench_harness::plan::{Schedule, Shard};
+use queuebench_harness::profile::{Phase, Profile, ScheduledFault};
 use queuebench_model::{
     Delivery, Durability, Fact, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, PartRecorder,
     Provisioner, Route, ServerLimit, Slice, Stage, Subject, Timeline, Track, Trial, Victim, ViolationKind,
@@ -14,9 +17,6 @@ use queuebench_reports::run::{Run, Warning};
 use tokio_util::sync::CancellationToken;
 
 use super::case::{Case, Harm, Mishap, RATE_OF_50_MIB, Truth};
-use crate::clock::nanos;
-use crate::plan::{Schedule, Shard};
-use crate::profile::{Phase, Profile, ScheduledFault};
 use crate::run::engine::AnyTestbed;
 use crate::run::testbed::Skip;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use queuebench_harness::profile::{Profile, RunnerFiles};
 use queuebench_queue::with_causes;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
@@ -17,7 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::command_folder::CommandFolder;
 use super::pod;
-use crate::profile::{Profile, RunnerFiles};
 use crate::run::environment;
 use crate::run::trial::process::{Clock, ShardProcess};
 use crate::run::trial::remote::protocol::command::NAME_PREFIX;

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
+
 use super::warm_up::WarmUpPlan;
-use crate::profile::Profile;
 use crate::run::trial::shards::Finished;
-use crate::subject::SubjectRequest;
 
 #[derive(Clone)]
 pub(crate) struct Benchmark {

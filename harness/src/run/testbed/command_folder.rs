@@ -20,11 +20,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::profile::RunnerFiles;
 use queuebench_reports::folder::RunFolder;
 
-use crate::clock::{self, Nanos};
 use crate::metrics::Metrics;
-use crate::profile::RunnerFiles;
 use crate::run::trial::remote::protocol::command::{
     Command, Ending, KEEPING, Listing, NAME_PREFIX, OUT_FOLDER, State, Version,
 };

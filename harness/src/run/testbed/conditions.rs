@@ -1,5 +1,7 @@
 //! Warnings for a subject that runs under other conditions than the reader would assume.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_model::Trial;
 use queuebench_queue::Durability;
 use queuebench_reports::run::{Run, Warning, WarningCode};
@@ -7,9 +9,7 @@ use queuebench_testcontainers::{Cores, Running};
 
 use super::benchmark::Benchmark;
 use super::servers::Servers;
-use crate::profile::Profile;
 use crate::run::experiment::faults;
-use crate::subject::{Deployment, SubjectRequest};
 
 /// A trial was disturbed if other processes used more than this share of all cores.
 const OTHERS_SHARE_MAX: f64 = 0.2;

@@ -1,8 +1,9 @@
 //! Describes for the record what a user chose about a subject's servers, and what the servers made of it.
 
+use queuebench_harness::subject::{Deployment, SubjectRequest};
+
 use super::servers::Servers;
 use crate::run::experiment::secrets;
-use crate::subject::{Deployment, SubjectRequest};
 use crate::ui::Ui;
 
 /// Asks a subject's servers which values the user's settings have there, and returns that for the record, without

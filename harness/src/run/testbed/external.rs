@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{ClientSettings, SubjectRequest};
+use queuebench_harness::trial::subscription;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
 use queuebench_reports::run::WarningCode;
+use queuebench_stores::store;
 use queuebench_testcontainers::{External, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Testbed;
 use super::benchmark::Benchmark;
 use crate::admission::{self, Admission};
-use crate::profile::Profile;
 use crate::shard::ShardSpec;
-use crate::store;
-use crate::subject::{ClientSettings, SubjectRequest};
-use crate::trial::subscription;
 
 /// How long removing one queue of a failed trial may take.
 const DISCARD_LIMIT: Duration = Duration::from_secs(15);

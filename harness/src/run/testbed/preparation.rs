@@ -5,13 +5,13 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::Server;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::benchmark::Benchmark;
 use super::{Testbed, external, warm_up};
-use crate::subject::SubjectRequest;
 
 /// How often the runner looks for a subject whose servers are built. With all servers cached, no poll takes place.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -8,14 +8,14 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_model::Fact;
 use tokio_util::sync::CancellationToken;
 
 use super::servers::Servers;
-use crate::profile::Profile;
 use crate::run::experiment::room::{Room, Space, rough_size};
 use crate::run::trial::shards::Finished;
-use crate::subject::SubjectRequest;
 use crate::ui::TrialBar;
 
 /// A look reads a few small files. At 1 GB/s, a server writes 100 MB between two of them.
@@ -98,7 +98,7 @@ pub(super) async fn guard(
 fn first_fetch_bytes(profile: &Profile) -> u64 {
     let prefetch = match &profile.consumer {
         Some(consumer) => u64::from(consumer.prefetch()),
-        None => crate::trial::subscription(0, 0, 0).prefetch as u64,
+        None => queuebench_harness::trial::subscription(0, 0, 0).prefetch as u64,
     };
     let backlog_phases = profile.phases.iter().filter(|phase| !profile.consumes_in(phase));
     let message_bytes = backlog_phases.filter_map(|phase| profile.message_bytes(phase)).max().unwrap_or(0);

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
 use queuebench_model::Provisioner;
 use queuebench_queue::Durability;
 use queuebench_reports::run::Run;
@@ -11,11 +13,9 @@ use queuebench_testcontainers as containers;
 use tokio_util::sync::CancellationToken;
 
 use super::reserve::Reserves;
-use crate::profile::Profile;
 use crate::program::with_own_program;
 use crate::run::trial::nemesis::ServerSet;
 use crate::run::trial::sampler::Device;
-use crate::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
 use crate::ui::{self, Ui};
 
 mod data;

@@ -1,6 +1,8 @@
 //! Describes how the harness has set a subject up: what it is, ids, changed defaults, and a fixed heap.
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::{MessageIds, Profile};
+use queuebench_harness::subject::{Backend, Deployment, Family, Replicas, SubjectRequest};
 use queuebench_model::{DurabilityFacts, Setup, Subject};
 use queuebench_queue::{ClientKind, QueueConfig};
 use queuebench_testcontainers::Running;
@@ -8,8 +10,6 @@ use queuebench_testcontainers::Running;
 use super::benchmark::Benchmark;
 use super::servers::Servers;
 use crate::admission::queue_of;
-use crate::profile::{MessageIds, Profile};
-use crate::subject::{Backend, Deployment, Family, Replicas, SubjectRequest};
 
 /// The setup of a benchmark whose servers run, and whose client has the settings `config`.
 pub(super) fn describe(servers: &Servers, benchmark: &Benchmark, config: &serde_json::Value) -> Setup {

@@ -31,10 +31,10 @@ pub(super) fn changed_defaults(config: &Value) -> Vec<String> {
 #[cfg(all(test, feature = "servers", feature = "pipeline"))]
 mod tests {
     use queuebench_pipeline::config::ProcessorConfig;
+    use queuebench_stores::cluster::ClusterConfig;
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::ClusterConfig;
 
     #[test]
     fn the_defaults_are_those_of_the_programs() {

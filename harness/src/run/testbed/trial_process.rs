@@ -5,6 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::plan::mix;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_model::{Fact, Gauge, Obstacle};
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
@@ -14,8 +17,6 @@ use self::companions::Companions;
 use super::benchmark::{Benchmark, RunOutput};
 use super::{Testbed, external, reserve};
 use crate::metrics::TrialMetrics;
-use crate::plan::mix;
-use crate::profile::Profile;
 use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
@@ -24,7 +25,6 @@ use crate::run::trial::services::TaskWatch;
 use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
 use crate::shard::{ShardOutput, ShardSpec};
-use crate::subject::{Deployment, SubjectRequest};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
@@ -286,8 +286,11 @@ fn all_server_pids(
 fn keep_history(output: &RunOutput, scratch: &Path, name: &str) -> anyhow::Result<()> {
     let folder = output.folder.join("histories");
     std::fs::create_dir_all(&folder)?;
-    std::fs::rename(scratch.join(crate::store::HISTORY_FILE), folder.join(format!("{name}.jsonl")))
-        .context("keeping the history")
+    std::fs::rename(
+        scratch.join(queuebench_stores::store::HISTORY_FILE),
+        folder.join(format!("{name}.jsonl")),
+    )
+    .context("keeping the history")
 }
 
 /// An id that differs between the passes of a run, and between runs.
@@ -320,8 +323,9 @@ fn load_seed(of_run: u64, round: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_harness::subject::{Endpoints, configure_at};
+
     use super::*;
-    use crate::subject::{Endpoints, configure_at};
 
     #[test]
     fn the_first_round_has_the_seed_of_the_run_and_each_later_one_its_own() {

@@ -10,6 +10,9 @@
 
 use std::time::{Duration, Instant};
 
+use queuebench_harness::profile::{Consumers, Model, Phase, Profile, RateShape};
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::{Rate, Span};
 use queuebench_model::{DeliveryVerdict, TRIALS_MIN, Trial};
 use queuebench_queue::with_causes;
 use queuebench_testcontainers::Server;
@@ -18,10 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::Testbed;
 use super::benchmark::Benchmark;
 use super::trial_process::{self, TrialParams};
-use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::run::trial::shards::Finished;
-use crate::subject::SubjectRequest;
-use crate::units::{Rate, Span};
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
 const PASS_DURATION: Duration = Duration::from_secs(3);

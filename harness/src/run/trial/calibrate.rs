@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use queuebench_harness::profile::{MessageIds, Profile};
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::Disturbance;
 use queuebench_reports::record::Calibration;
@@ -13,7 +14,6 @@ use super::meter::Meter;
 use super::remote::Machines;
 use super::shards::{TrialContext, run_shards};
 use super::timeline::Timeline;
-use crate::profile::{MessageIds, Profile};
 use crate::run::experiment::Isolation;
 use crate::shard::ShardSpec;
 use crate::ui::Ui;

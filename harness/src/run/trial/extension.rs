@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
 use queuebench_model::Trial;
 
 use super::shards::Finished;
-use crate::profile::Profile;
 use crate::run::experiment::time_limit;
 
 /// The load goes on after the last member is back, so that its recovery shows: for a quarter of its planned length,

@@ -6,12 +6,11 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use queuebench_harness::clock::{self, Hiccups, Nanos};
 use queuebench_model::{CoreUse, Disturbance, Gauge, Metered, MeteredWindow, Model, Obstacle, Phase, Trial};
 use queuebench_os::clock::thread_cpu;
 use queuebench_os::cpu::{Cores, ForeignCpu};
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-use crate::clock::{self, Hiccups, Nanos};
 
 mod idle;
 mod pauses;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use queuebench_harness::plan::mix;
+use queuebench_harness::profile::{FaultKind, FaultTarget, ScheduledFault};
 use queuebench_testcontainers::{Cluster, FaultError, Release, Running, Server};
 use tokio::time::{sleep, timeout};
 
 use super::timeline::Cause;
-use crate::plan::mix;
-use crate::profile::{FaultKind, FaultTarget, ScheduledFault};
 
 /// How long a cluster may take to report a leader.
 pub(crate) const LEADER_LIMIT: Duration = Duration::from_secs(30);

@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use queuebench_stores::cluster::ClusterConfig;
+use queuebench_stores::cluster::view::{self, View};
 use queuebench_testcontainers as containers;
 use tokio::time::{Instant, sleep};
-
-use crate::cluster::ClusterConfig;
-use crate::cluster::view::{self, View};
 
 /// How long the nodes may take to agree on all members and partitions.
 const FORM_LIMIT: Duration = Duration::from_secs(60);

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context as _;
+use queuebench_harness::event::Update;
+use queuebench_harness::plan::Shard;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
@@ -12,9 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::shards::ShardFailure;
-use crate::event::Update;
 use crate::exit::Exit;
-use crate::plan::Shard;
 use crate::shard::{Input, ShardSpec};
 use crate::ui::STOPPING;
 

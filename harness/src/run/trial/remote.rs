@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use futures_util::future::{join_all, try_join_all};
+use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::Span;
 use queuebench_model::Trial;
 use queuebench_reports::record::Environment;
 use tokio::time::{Instant, sleep};
@@ -22,9 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::run::experiment::placement::{Placement, Platform};
 use crate::shard::ShardSpec;
-use crate::subject::SubjectRequest;
 use crate::ui::Ui;
-use crate::units::Span;
 
 mod clock;
 mod figures;
@@ -156,7 +156,7 @@ impl Machines {
     pub(crate) async fn probe(
         &self,
         request: &SubjectRequest,
-        profile: &crate::profile::Profile,
+        profile: &queuebench_harness::profile::Profile,
     ) -> anyhow::Result<Result<Probed, String>> {
         if self.stop.is_cancelled() {
             return Ok(Err("interrupted".to_owned()));

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use queuebench_harness::clock::{self, Nanos};
 use queuebench_model::{Cost, Phase, Trial, Usage, Window};
 use queuebench_os::network::Traffic;
 use queuebench_os::process;
 use rustix::process::{Resource, getrlimit};
-
-use crate::clock::{self, Nanos};
 
 mod charged;
 mod device;
@@ -350,11 +349,11 @@ fn network_bytes_between(first: &Sample, last: &Sample) -> Option<u64> {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use queuebench_harness::ledger::Ledger;
     use queuebench_model::Series;
     use queuebench_queue::{DeliveryPromise, Durability, Promise};
 
     use super::*;
-    use crate::ledger::Ledger;
 
     /// A trial in which nothing was sent, with windows of 100 ms.
     pub(crate) fn trial(windows: usize) -> Trial {

@@ -11,13 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::subject::Endpoints;
+use queuebench_harness::subject::pipeline::{PipelineConfig, get};
 use queuebench_model::text::unquoted;
 use queuebench_queue::composite::Strategy;
 use queuebench_testcontainers::{Service, ServiceSpec};
 use tokio::task::JoinHandle;
-
-use crate::subject::Endpoints;
-use crate::subject::pipeline::{PipelineConfig, get};
 
 /// How long a service may take to listen; a processor waits for its broker meanwhile.
 const START_LIMIT: Duration = Duration::from_secs(60);

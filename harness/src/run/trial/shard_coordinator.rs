@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::event::{Event, Order, Snapshot};
-use crate::profile::{CATCH_UP_MAX, Profile};
-use crate::trial::Arrival;
+use queuebench_harness::event::{Event, Order, Snapshot};
+use queuebench_harness::profile::{CATCH_UP_MAX, Profile};
+use queuebench_harness::trial::Arrival;
 
 /// How far ahead a segment is announced, so that every shard gets the order in time.
 const LEAD_NS: u64 = 30_000_000;
@@ -240,9 +240,11 @@ drain_first = true
     fn a_measured_first_phase_waits_for_kafkas_rebalance() {
         let profile = Profile::parse(PROFILE, "test").unwrap();
         for (backend, waits) in [("kafka", true), ("nats", false)] {
-            let request = crate::subject::SubjectRequest::new(backend, &profile, None).unwrap();
+            let request = queuebench_harness::subject::SubjectRequest::new(backend, &profile, None).unwrap();
             let config =
-                crate::subject::configure_at(&request, &profile, &Default::default(), "qb").unwrap().json;
+                queuebench_harness::subject::configure_at(&request, &profile, &Default::default(), "qb")
+                    .unwrap()
+                    .json;
             let (coordinator, now) = coordinator();
             let mut coordinator = coordinator.after_rebalance(&profile, &config);
             for shard in 0..2 {

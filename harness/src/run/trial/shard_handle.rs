@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::event::Order;
+use queuebench_harness::profile::EndOrder;
+
 use super::process::ShardProcess;
 use super::remote::RemoteShard;
 use super::thread::ShardThread;
-use crate::event::Order;
-use crate::profile::EndOrder;
 use crate::shard::Input;
 
 /// Dropping it ends the shard.

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
+use queuebench_harness::event::Update;
+use queuebench_harness::plan::Shard;
+use queuebench_harness::profile::LoadEnd;
 use queuebench_harness::user_code::UserCode;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::process::ShardEvent;
-use crate::event::Update;
-use crate::plan::Shard;
-use crate::profile::LoadEnd;
 use crate::program::{catch_panic, spawn_main_thread};
 use crate::shard::{self, Coordination, ShardSpec};
 

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::plan::mix;
 use queuebench_harness::plan_clock::PlanClock;
+use queuebench_harness::profile::{FaultKind, FaultTarget, ScheduledFault};
 use queuebench_harness::user_code::OwnFault;
 use queuebench_model::{self as model, Durability, Fact, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
@@ -19,9 +22,6 @@ use super::failover::kill_and_restart;
 use super::nemesis::{LEADER_LIMIT, ServerSet};
 use super::nodes::Nodes;
 use super::upgrade::{Progress, Upgrading};
-use crate::clock::{self, Nanos};
-use crate::plan::mix;
-use crate::profile::{FaultKind, FaultTarget, ScheduledFault};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 

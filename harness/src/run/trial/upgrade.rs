@@ -3,13 +3,13 @@
 //! A member that does not serve on the new release is a result and no failure of the run. It gets its old release back,
 //! as an operator would do, so that the trial can still tell what became of the messages.
 
+use queuebench_harness::clock::Nanos;
+use queuebench_harness::profile::ScheduledFault;
 use queuebench_model::{EndedServer, Upgrade, UpgradeStep};
 use queuebench_testcontainers::{FaultError, Release, Running, StartError};
 
 use super::nemesis::ServerSet;
 use super::timeline::{Cause, since_s};
-use crate::clock::Nanos;
-use crate::profile::ScheduledFault;
 use crate::run::experiment::faults::upgrade_path;
 use crate::ui::TrialBar;
 

@@ -15,16 +15,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::units::Span;
 use queuebench_model::{CurveRecord, Phase, RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
 use queuebench_reports::conclusion::{Curve, CurvePoint, rate_step};
 use queuebench_reports::run::Run;
 
 use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
-use crate::profile::Profile;
 use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder, steps_of};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
-use crate::units::Span;
 
 /// A rate gets further trials in place of so many disturbed ones.
 const DISTURBED_MAX: usize = 2;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::{Phase, Profile};
 use queuebench_model::{
     Capacity, CapacityLimit, CapacitySearch, HoldResult, Probe, ProbeKind, RateStep, Stage, Trial, Verdict,
 };
@@ -11,7 +12,6 @@ use queuebench_reports::run::Run;
 
 use super::probe::{self, JudgedProbe};
 use super::{Keep, Purpose, Schedule, Step, Turn, curve};
-use crate::profile::{Phase, Profile};
 use crate::run::engine::{ENDED_EARLY, INTERRUPTED};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};

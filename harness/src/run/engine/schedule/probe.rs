@@ -1,11 +1,11 @@
 //! The verdict of a single trial at a chosen rate.
 
+use queuebench_harness::profile::Profile;
 use queuebench_model::{LoadVerdict, Probe, ProbeKind, Trial, Verdict};
 use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::{Assessment, Objective};
 use queuebench_reports::run::Run;
 
-use crate::profile::Profile;
 use crate::run::testbed::benchmark::Benchmark;
 
 /// A trial of a search or a soak test, with its verdict.

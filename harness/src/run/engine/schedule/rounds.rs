@@ -18,6 +18,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::units::Span;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::answer::Undecided;
 use queuebench_reports::conclusion::undecided::{far_apart, imprecise, undecided};
@@ -26,11 +28,9 @@ use queuebench_reports::gate::GateResult;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use super::{Extent, Purpose, Schedule, Step, Turn};
-use crate::profile::Profile;
 use crate::run::engine::journal::summarized;
 use crate::run::experiment::Gates;
 use crate::run::testbed::benchmark::Benchmark;
-use crate::units::Span;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;

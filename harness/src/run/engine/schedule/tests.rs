@@ -1,9 +1,10 @@
+use queuebench_harness::subject::SubjectRequest;
+
 use super::*;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::experiment::{CapacityTask, Gates};
 use crate::run::testbed::warm_up::WarmUpPlan;
-use crate::subject::SubjectRequest;
 
 const PROFILE: &str = r#"
 name = "own"

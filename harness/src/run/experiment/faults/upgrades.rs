@@ -1,11 +1,11 @@
 //! What the releases of an upgrade mean for a load: which of them cannot run it, and what the user should know.
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::Profile;
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Release, ServerSetup};
 
 use super::{Target, targets};
-use crate::profile::Profile;
 use crate::run::experiment::point::Point;
 use crate::run::experiment::secrets;
 

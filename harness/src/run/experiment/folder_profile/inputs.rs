@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use queuebench_harness::profile::{Profile, RunnerFiles};
+use queuebench_harness::units::Size;
 use queuebench_reports::folder::RunFolder;
-
-use crate::profile::{Profile, RunnerFiles};
-use crate::units::Size;
 
 pub(super) const FOLDER: &str = "inputs";
 /// For all files of a run together. Every run keeps its own copies, and a bug report must stay small enough to attach.

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use indexmap::IndexSet;
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::{External, Server};
 
 use super::On;
-use crate::subject::SubjectRequest;
 
 /// The settings of a subject that may name a certificate, a key or a file with a log-in.
 const SETTINGS_WITH_FILES: [&str; 3] = ["tls", "auth", "properties"];

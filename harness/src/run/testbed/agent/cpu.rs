@@ -1,9 +1,9 @@
 //! Watches a shard's CPU use, and how long the limit of its cgroup holds it up.
 
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::event::Event;
 use queuebench_testcontainers::Cgroup;
 
-use crate::clock::{self, Nanos};
-use crate::event::Event;
 use crate::run::trial::remote::protocol::CpuUse;
 use crate::run::trial::sampler::Sampler;
 

@@ -6,10 +6,10 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use queuebench_harness::clock::{self, Nanos};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::clock::{self, Nanos};
 use crate::run::trial::remote::protocol::clock::{Offset, Port, Token};
 
 /// The answers that make one measurement. The first few wake both threads up.

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use queuebench_harness::clock::{self, Nanos};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::DropGuard;
 
 use super::peers;
-use crate::clock::{self, Nanos};
 use crate::run::trial::remote::frame::{Decoder, Encoder};
 use crate::run::trial::remote::protocol::clock::{Answer, Question};
 use crate::run::trial::remote::protocol::{GREETING, HEARTBEAT, LAST_WORD, Reply, Request, VERSION};

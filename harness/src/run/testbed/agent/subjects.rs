@@ -3,17 +3,17 @@
 use std::collections::HashMap;
 
 use anyhow::bail;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Deployment, Endpoints, Part, configure_at};
 use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
 use serde_json::Value;
 
 use crate::admission::{admit, rows};
-use crate::profile::Profile;
 use crate::run::experiment::record::visible_settings;
 use crate::run::experiment::servers::server_at;
 use crate::run::testbed::external::discard_queues;
 use crate::run::testbed::servers::EXTERNAL_LIMIT;
 use crate::run::trial::remote::protocol::{Probed, Target};
-use crate::subject::{Deployment, Endpoints, Part, configure_at};
 
 /// The servers that have answered, by subject.
 #[derive(Default)]

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::subject::{Backend, Part, SubjectRequest};
 use queuebench_testcontainers as containers;
 
 use super::Servers;
 use crate::run::testbed::reserve::Shortage;
 use crate::run::trial::limits::LimitWatch;
 use crate::run::trial::sampler::Device;
-use crate::subject::{Backend, Part, SubjectRequest};
 
 impl Servers {
     pub(super) fn data_folder(&self) -> PathBuf {

@@ -5,13 +5,12 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use queuebench_harness::profile::RunnerFiles;
+use queuebench_harness::subject::Backend;
 use queuebench_model::{Durability, Provisioner};
 use queuebench_os::LinuxOnly;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Storage;
-
-use crate::profile::RunnerFiles;
-use crate::subject::Backend;
 
 const LACKS_TOOL: &str = "skipped for lack of a tool: micromamba alone is enough";
 

@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_reports::sweep::Axis;
 use queuebench_testcontainers::Server;
 
 use crate::run::experiment::Point;
-use crate::subject::{Deployment, SubjectRequest};
 
 /// The name is also part of those of a folder and a container.
 const VALUE_CHARS: usize = 40;
@@ -91,8 +91,9 @@ fn fit_for_file_name(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_harness::profile::Profile;
+
     use super::*;
-    use crate::profile::Profile;
 
     #[test]
     fn a_log_is_named_after_the_values_that_chose_its_server() {

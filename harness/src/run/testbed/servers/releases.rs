@@ -1,9 +1,9 @@
 //! Gets the versions and forks that subjects ask for, before any server gets load.
 
+use queuebench_harness::subject::{Deployment, Part, SubjectRequest};
 use queuebench_testcontainers::{self as containers, Provisioner, Server, Via};
 
 use super::{Entry, Failure, Servers};
-use crate::subject::{Deployment, Part, SubjectRequest};
 
 /// What getting the releases has shown.
 #[derive(Default)]

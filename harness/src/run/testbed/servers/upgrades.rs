@@ -1,15 +1,15 @@
 //! Gets the releases that a profile's upgrades lead to, before any server gets load, and tells what they change.
 
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_queue::Durability;
 use queuebench_reports::run::{Warning, WarningCode};
 use queuebench_testcontainers::{self as containers, Provisioner, Release, Via};
 
 use super::Servers;
-use crate::profile::Profile;
 use crate::run::experiment::faults::{self, Target, upgrade_path};
 use crate::run::testbed::Skip;
 use crate::run::testbed::benchmark::Benchmark;
-use crate::subject::SubjectRequest;
 
 /// A subject's running servers of one kind that the profile upgrades.
 struct Upgraded {

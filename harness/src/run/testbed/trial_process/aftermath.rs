@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use queuebench_harness::clock;
+use queuebench_harness::plan::{Plan, Shard};
 use queuebench_model::{EndedServer, Fact};
 use queuebench_testcontainers::{Ending, Running};
 
-use crate::plan::{Plan, Shard};
+use crate::evidence;
 use crate::run::trial::shards::Finished;
 use crate::shard::ShardSpec;
-use crate::{clock, evidence};
 
 /// How much of a server's log the answer quotes.
 const QUOTED_LINES: usize = 3;

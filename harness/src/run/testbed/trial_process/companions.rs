@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::pipeline::witness;
+use queuebench_harness::subject::{ClientSettings, Configured, SubjectRequest, configure_at};
 use serde_json::Value;
 
 use super::aftermath;
-use crate::profile::Profile;
 use crate::run::testbed::Testbed;
 use crate::run::trial::nodes::Nodes;
 use crate::run::trial::services::{Services, TaskWatch};
 use crate::run::trial::shards::Finished;
-use crate::subject::pipeline::witness;
-use crate::subject::{ClientSettings, Configured, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
 
 pub(super) struct Companions {

@@ -2,9 +2,8 @@
 //!
 //! It has samples of its own. The meter's others may lie a second apart, which would mix a phase with its neighbours.
 
+use queuebench_harness::clock::{self, Nanos};
 use queuebench_os::cpu::Cores;
-
-use crate::clock::{self, Nanos};
 
 /// The times of the samples, each with the idle seconds of one core until then.
 #[derive(Default)]

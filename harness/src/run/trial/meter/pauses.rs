@@ -1,9 +1,8 @@
 //! The time in which the run stood still without a hiccup to show it: under a CPU quota, and in a suspend.
 
+use queuebench_harness::clock;
 use queuebench_os::clock::since_boot;
 use queuebench_testcontainers::Cgroup;
-
-use crate::clock;
 
 /// A smaller gap between the two clocks is the time that it took to read them.
 const SUSPEND_MIN_S: f64 = 0.1;

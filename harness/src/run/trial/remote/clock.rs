@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use futures_util::future::try_join_all;
+use queuebench_harness::clock;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -16,7 +17,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::link::Link;
 use super::protocol::Request;
 use super::protocol::clock::{Answer, Offset, Port, Question};
-use crate::clock;
 use crate::shard::Input;
 
 mod readings;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use queuebench_harness::clock;
 use queuebench_model::{Clocks, Gauge, LoadVerdict, Obstacle, Phase, Subject, Trial};
 use queuebench_reports::run::{Warning, WarningCode};
 
 use super::clock::Uncertainty;
 use super::protocol::CpuUse;
-use crate::clock;
 
 /// Without `--clock-tolerance`, the uncertainty may be this share of the median latency.
 const TOLERATED_SHARE: f64 = 0.1;

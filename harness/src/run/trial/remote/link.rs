@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::profile::Profile;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
@@ -20,8 +22,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::frame::{Decoder, Encoder};
 use super::protocol::clock::{Answer, Question};
 use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, LAST_WORD, Reply, Request, VERSION};
-use crate::clock::{self, Nanos};
-use crate::profile::Profile;
 use crate::run::trial::process::stderr_tail;
 use crate::shard::files_of;
 

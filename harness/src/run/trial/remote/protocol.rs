@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use queuebench_harness::clock::Nanos;
+use queuebench_harness::event::Update;
+use queuebench_harness::plan::Shard;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Backend, SubjectRequest};
 use queuebench_model::{Provisioner, Settings, Subject};
 use queuebench_reports::record::Environment;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::clock::Nanos;
-use crate::event::Update;
-use crate::plan::Shard;
-use crate::profile::Profile;
 use crate::shard::Input;
-use crate::subject::{Backend, SubjectRequest};
 
 pub(crate) mod clock;
 pub(crate) mod command;

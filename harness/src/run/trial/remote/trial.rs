@@ -7,6 +7,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::join_all;
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::event::{Event, Order};
+use queuebench_harness::plan::Shard;
+use queuebench_harness::subject::SubjectRequest;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -14,13 +18,9 @@ use super::clock::{ClockWatch, Uncertainty, read_through_runner};
 use super::link::Link;
 use super::protocol::{CpuUse, Reply, Request, Start, Target};
 use super::{Machines, figures};
-use crate::clock::{self, Nanos};
-use crate::event::{Event, Order};
-use crate::plan::Shard;
 use crate::run::trial::process::ShardEvent;
 use crate::run::trial::shards::Finished;
 use crate::shard::{HISTOGRAMS_FILE, Input, RECORD_FILE, ShardSpec};
-use crate::subject::SubjectRequest;
 
 /// How far ahead a segment is announced, beyond two round trips to the farthest shard.
 const LEAD_NS: Nanos = 150_000_000;

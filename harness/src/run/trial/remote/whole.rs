@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use queuebench_harness::units::Span;
 use queuebench_reports::folder::RunFolder;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -20,7 +21,6 @@ use super::{Machines, RETRY_PAUSE};
 use crate::run::RunReport;
 use crate::run::experiment::placement::{Platform, Whereabouts, WholeCommand};
 use crate::run::experiment::{Experiment, Usage, quoted};
-use crate::units::Span;
 
 mod mirror;
 

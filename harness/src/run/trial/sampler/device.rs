@@ -11,10 +11,10 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use queuebench_harness::clock::{self, Nanos};
 use queuebench_os::disk::{BlockDevice, DiskWrites};
 
 use super::charged::Counters;
-use crate::clock::{self, Nanos};
 
 /// An idle Kafka flushes once in this time.
 const IDLE_STEP: Duration = Duration::from_millis(500);

@@ -5,16 +5,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use queuebench_harness::clock::{self, Nanos};
+use queuebench_harness::event::{Event, Order, Update};
+use queuebench_harness::plan::Shard;
 use queuebench_harness::plan_clock::PlanClock;
+use queuebench_harness::profile::EndOrder;
+use queuebench_harness::subject::ClientSettings;
 use queuebench_harness::trial::LEAD_NS;
 use queuebench_testcontainers::Cores;
 use tokio::sync::mpsc;
 
 use super::{STOP_LIMIT, ShardFailure, TrialContext};
-use crate::clock::{self, Nanos};
-use crate::event::{Event, Order, Update};
-use crate::plan::Shard;
-use crate::profile::EndOrder;
 use crate::run::experiment::{Isolation, time_limit};
 use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
 use crate::run::trial::remote::RemoteTrial;
@@ -23,7 +24,6 @@ use crate::run::trial::shard_coordinator::ShardCoordinator;
 use crate::run::trial::shard_handle::ShardHandle;
 use crate::run::trial::thread::ShardThread;
 use crate::shard::ShardSpec;
-use crate::subject::ClientSettings;
 
 /// How often the coordinator checks whether an order is due.
 const ORDER_INTERVAL: Duration = Duration::from_millis(20);

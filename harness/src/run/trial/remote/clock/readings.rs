@@ -4,7 +4,8 @@
 
 use std::collections::VecDeque;
 
-use crate::clock::Nanos;
+use queuebench_harness::clock::Nanos;
+
 use crate::run::trial::remote::protocol::clock::Offset;
 
 /// The shards use a reading's offsets until those of the next reach them, which is before the reading after that.

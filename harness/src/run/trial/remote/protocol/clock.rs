@@ -2,9 +2,8 @@
 
 use std::net::IpAddr;
 
+use queuebench_harness::clock::Nanos;
 use serde::{Deserialize, Serialize};
-
-use crate::clock::Nanos;
 
 /// Random, and known only to the agents of one trial.
 pub(crate) type Token = [u8; 16];
