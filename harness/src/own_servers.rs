@@ -13,6 +13,7 @@ pub(crate) use absent::{Unread as Serve, refuse as serve};
 pub(crate) use pipeline::{Serve, serve};
 #[cfg(feature = "servers")]
 pub(crate) use queuebench_cluster::program::{Args as ClusterArgs, run as clusternode};
+#[cfg(feature = "servers")]
 pub(crate) use queuebench_kv::program::{Args as KvArgs, run as kvnode};
 
 use queuebench_harness::subject::Backend;
