@@ -46,7 +46,7 @@ fn the_reference_explains_every_metric() {
 
 ## In gates and objectives
 
-You may leave out the ending `_us`, as in `response_p99 < 5ms`. A number without a unit is in that of the ending. A percentile alone, like `p99.9` or `max`, is end to end for a queue or a service, and
+You may leave out the ending `_us`, as in `response_p99 < 5ms`. A time is written as in a profile, like `1.5s` or `1m30s`, but minutes alone are `min`. A number without a unit is in that of the ending. A percentile alone, like `p99.9` or `max`, is end to end for a queue or a service, and
 the response time for a store. k6's `p(95)<500` works too, in milliseconds. The gate `kept_up == 1` asks that a system [keeps up](../method.md#keeping-up).
 
 | metric | meaning |
