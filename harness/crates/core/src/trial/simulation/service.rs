@@ -65,12 +65,11 @@ fn service_config(case: &Case) -> ServiceConfig {
 /// Plays the trial's threads, until nothing is awaited or the deadline passes.
 fn run(case: &Case, messages: &[Message]) -> Run {
     let Case { rate_per_s, length_s, .. } = case;
-    let spec = crate::trial::tests::spec(&format!(
+    let trial_config = crate::trial::tests::spec(&format!(
         "name = 'simulated'\ndrain_deadline = '{DRAIN_S}s'\n[workload]\npayload = '128B'\nproducers = 1\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '{rate_per_s}/s'\nduration = '{length_s}s'"
     ));
-    let plan = crate::trial::tests::plan(&spec);
-    let trial_config = TrialConfig::from(spec);
+    let plan = crate::trial::tests::plan(&trial_config);
     let config = service_config(case);
     let window_clock = WindowClock::for_server(&trial_config.profile, 0);
     window_clock.start(0);
