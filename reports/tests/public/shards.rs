@@ -1,5 +1,7 @@
 //! The rules by which the shards of one trial add up.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use pretty_assertions::assert_eq;
 use queuebench_model::{DeliveryVerdict, Holding, Latency, LoadVerdict, Trial};
 use queuebench_reports::histograms::{Histograms, Key, Kind, new_histogram};

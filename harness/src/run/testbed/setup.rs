@@ -48,7 +48,7 @@ fn raised_limits(servers: &[&Running], request: &SubjectRequest, profile: &Profi
     let mut raised = IndexSet::new();
     for server in servers {
         for (key, default) in server.raised_limits(profile.longest_message(), clients) {
-            if users_settings.is_none_or(|settings| settings.get(&key).is_none()) {
+            if users_settings.is_none_or(|settings| settings.get(key).is_none()) {
                 raised.insert(format!("{key}={default}"));
             }
         }

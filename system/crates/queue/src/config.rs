@@ -281,7 +281,8 @@ pub(crate) fn refusal(backend: &str, settings: &Value) -> String {
     }
 }
 
-#[cfg(all(test, feature = "nats", feature = "kafka", feature = "stock-clients"))]
+#[cfg(test)]
+#[cfg(all(feature = "nats", feature = "kafka", feature = "stock-clients"))]
 mod tests {
     use serde_json::json;
 

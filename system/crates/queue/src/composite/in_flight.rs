@@ -135,7 +135,7 @@ impl InFlightTable {
         {
             self.context.health.timed_out(child, recoveries);
         }
-        self.notify(notifications);
+        self.notify(&notifications);
     }
 
     /// Ends the submission to the children. `refusal` is the first error if all of them refused the message.
@@ -160,7 +160,7 @@ impl InFlightTable {
             notifications.outcome = None;
             self.context.counters.acknowledged.fetch_add(1, Relaxed);
         }
-        self.notify(notifications);
+        self.notify(&notifications);
         Ok(if at_once { Submitted::Acknowledged } else { Submitted::Pending })
     }
 
@@ -221,7 +221,7 @@ impl InFlightTable {
         Some((result, notifications))
     }
 
-    fn notify(&self, notifications: Notifications) {
+    fn notify(&self, notifications: &Notifications) {
         if let Some(index) = notifications.freed {
             self.pool.release(index);
         }
