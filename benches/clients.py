@@ -6,7 +6,8 @@
 
 The clients take turns, and each pair of trials gives one ratio of tuned to stock. The table has the median and the
 range of those ratios. A tuned client earns its place if its throughput, its p95 or its CPU time at full load is a
-fifth better in the median and better in every pair, and no median of those three is a fifth worse.
+fifth better in the median and better in every pair, and no median of those three is a fifth worse. If one is, but
+the pairs disagree about it, the verdict is "undecided".
 """
 
 import argparse
@@ -110,6 +111,9 @@ class Comparison:
     def is_a_fifth_worse(self) -> bool:
         return statistics.median(self.gains()) <= -FIFTH
 
+    def is_worse_in_every_pair(self) -> bool:
+        return max(self.gains()) < 0
+
     def cell(self) -> str:
         ratios = self.ratios()
         return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
@@ -211,6 +215,8 @@ def doubts(record: Any) -> list[str]:
     for subject in record["subjects"]:
         for number, trial in enumerate(subject["trials"], start=1):
             for phase in trial["phases"]:
+                if not phase["measured"]:
+                    continue
                 where = f"{subject['name']}, trial {number}, {phase['name']}"
                 if phase["name"] == "steady" and phase["received_per_s"] < CARRIED_SHARE * phase["offered_per_s"]:
                     found.append(f"{where}: delivered only {phase['received_per_s']:,.0f}/s")
@@ -219,15 +225,21 @@ def doubts(record: Any) -> list[str]:
     return found
 
 
-def earns_its_place(comparisons: list[Comparison]) -> bool:
+def verdict(comparisons: list[Comparison]) -> str:
+    """Whether the tuned client earns its place."""
     deciding = [it for it in comparisons if it.figure.decides]
-    return any(it.is_a_fifth_better() for it in deciding) and not any(it.is_a_fifth_worse() for it in deciding)
+    if not any(it.is_a_fifth_better() for it in deciding):
+        return "no"
+    worse = [it for it in deciding if it.is_a_fifth_worse()]
+    if any(it.is_worse_in_every_pair() for it in worse):
+        return "no"
+    return "undecided" if worse else "yes"
 
 
 def read_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--brokers", nargs="+", choices=BROKERS, default=list(BROKERS), help="default: all")
-    parser.add_argument("--pairs", type=int, default=7, help="default: %(default)s")
+    parser.add_argument("--pairs", type=int, default=LEAST_PAIRS, help="default: %(default)s")
     parser.add_argument("--via", choices=["auto", "docker", "native"], default="auto", help="default: %(default)s")
     parser.add_argument("--program", type=Path, default="target/release/queuebench", help="default: %(default)s")
     parser.add_argument("--out", type=Path, default="reports/runs/clients", help="default: %(default)s")
@@ -249,8 +261,7 @@ def main() -> None:
         comparisons = compare(record)
         for line in [it.medians() for it in comparisons] + doubts(record):
             print(f"  {line}", flush=True)
-        verdict = "yes" if earns_its_place(comparisons) else "no"
-        rows.append([name, *(it.cell() for it in comparisons), verdict])
+        rows.append([name, *(it.cell() for it in comparisons), verdict(comparisons)])
     print()
     print("| " + " | ".join(["broker", *(figure.title for figure in FIGURES), "earns its place"]) + " |")
     print("|---|" + "--:|" * len(FIGURES) + "---|")
