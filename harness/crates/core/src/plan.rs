@@ -1,5 +1,8 @@
 //! The send plan: each message's due time, key and body, computed from the profile and a seed before a trial starts.
 //!
+//! A *slot* is the place of one message in its phase, numbered from 0. A *shard* is one of the processes that send a
+//! load together. An *open* phase sends on a schedule, and a *closed* one keeps a fixed number of messages in flight.
+//!
 //! A plan is a pure function of (profile, seed, shard): slot *n* of a phase has one due time, one key and one body,
 //! whichever producer sends it and however late. Shard *i* of *k* owns the slots `i, i + k, i + 2k, …` of every open
 //! phase and its share of the messages in flight of every closed one, so shards need not communicate.
@@ -39,13 +42,13 @@ impl Shard {
     /// The whole plan in one part.
     pub const WHOLE: Self = Self { index: 0, of: 1 };
 
-    /// The number that this shard's slot `own_slot` has in the whole plan.
+    /// Converts a slot's number within this shard to its number in the whole plan.
     #[inline]
     fn slot_in_whole_plan(self, own_slot: u64) -> u64 {
         own_slot * u64::from(self.of) + u64::from(self.index)
     }
 
-    /// How many of `total` things go to this shard, if they are dealt out in turn.
+    /// Returns how many of `total` slots or messages this shard gets when they are dealt out to the shards in turn.
     fn share(self, total: u64) -> u64 {
         let shards = u64::from(self.of);
         let gets_one_more = u64::from(self.index) < total % shards;
@@ -76,9 +79,11 @@ pub struct PhasePlan {
 }
 
 impl PhasePlan {
-    /// The latest end of a phase, or of several on one clock, that starts at `start` and is planned to last `duration`.
-    /// A late schedule gets half the duration to catch up, at least 2 and at most 30 seconds. Slots that remain then are
-    /// never sent.
+    /// Returns the time at which sending must stop, for a phase (or a run of phases without a pause) that starts at
+    /// `start` and is planned to last `duration`.
+    ///
+    /// An open phase that is behind its schedule gets half the duration extra to catch up, at least 2 and at most 30
+    /// seconds. Slots that remain then are never sent. A closed phase has no schedule, and gets no extra time.
     pub(crate) fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
         let span = clock::nanos(duration);
         let overrun = match self.schedule {
@@ -88,12 +93,13 @@ impl PhasePlan {
         start + span + overrun
     }
 
-    /// Each sender's share of the messages in flight.
+    /// Divides this shard's bound on messages in flight among its `senders`. Rounds up, and returns at least 1.
     pub(crate) fn in_flight_each(&self, senders: u16) -> u32 {
         self.in_flight.div_ceil(u32::from(senders)).max(1)
     }
 
-    /// Messages per second that this shard offers, averaged over the phase; 0 in a closed phase.
+    /// Returns the messages per second that this shard offers, averaged over the phase. A closed phase has no planned
+    /// rate, and returns 0.
     pub(crate) fn mean_rate_per_s(&self) -> f64 {
         match &self.schedule {
             Some(schedule) => schedule.slots() as f64 / schedule.span().as_secs_f64(),
@@ -103,16 +109,18 @@ impl PhasePlan {
 }
 
 impl Plan {
-    /// Plans `shard` of `profile` under `seed`. Reads the trace or payload file that the profile names.
+    /// Computes what `shard` sends in each phase of `profile`. Reads the trace or payload file that the profile names.
     ///
     /// # Errors
     /// When such a file cannot be read or does not fit the profile.
     pub fn new(profile: &Profile, seed: u64, shard: Shard) -> Result<Self, ProfileError> {
         let workload = &profile.workload;
-        // One copy serves all phases.
+        // All phases share one copy of the recorded trace, if there is one. The empty closure drops progress messages.
         let trace = profile.read_trace(&mut |_| ())?;
         let trace = trace.as_ref();
         let keys = key_names(workload.keys, trace.map(Arc::as_ref));
+        // Phases without a `payload` of their own share these bodies. `for_stamp` adjusts their size to where the stamp
+        // (sequence number, due time and checksum) travels: in the body or in a header.
         let usual_bodies = Bodies::new(&workload.payload().for_stamp(workload.stamp), trace, seed)?;
 
         let mut phases = Vec::new();
@@ -134,7 +142,8 @@ impl Plan {
     }
 }
 
-/// The due times of a shard in an open phase; `None` for a closed one.
+/// Computes when the shard's messages are due in an open phase. Returns `None` for a closed phase, which has no due
+/// times.
 fn schedule_for(phase: &Phase, trace: Option<&Arc<Recording>>, seed: u64, shard: Shard) -> Option<Schedule> {
     if phase.model == Model::Closed {
         return None;
@@ -147,13 +156,13 @@ fn schedule_for(phase: &Phase, trace: Option<&Arc<Recording>>, seed: u64, shard:
     Some(Schedule::new(rate, phase.duration.0, poisson_seed, trace, shard))
 }
 
-/// A shard's share of a phase's messages in flight, and at least 1.
+/// Returns the shard's share of the phase's bound on messages in flight. It is at least 1, so every shard can send.
 fn in_flight_for(phase: &Phase, shard: Shard) -> u32 {
     let share = shard.share(phase.in_flight().into()).max(1);
     u32::try_from(share).expect("a share is at most the whole")
 }
 
-/// The bytes of each key, by index. Messages without keys all have the one empty key.
+/// Lists the bytes of each key, by index. A load without keys gets a list with one empty key.
 fn key_names(keys: Keys, trace: Option<&Recording>) -> Vec<Bytes> {
     match keys {
         Keys::None => vec![Bytes::new()],

@@ -181,9 +181,11 @@ impl Profile {
     /// The `trials` value for `"auto"`: run until the main comparisons are decided.
     pub const AUTO_TRIALS: u32 = u32::MAX;
 
-    /// How long a subject may warm up. Defaults to the total length of its trials, at most a minute. A run of fewer
-    /// than three trials compares nothing, so by default it has no warm-up, unless it measures what a fault costs. Nor has
-    /// a service, which acts on each message.
+    /// Returns how long a subject may warm up before its first trial; zero means no warm-up.
+    ///
+    /// Unless the profile sets `warm_up`, this is the total length of the trials, at most a minute. Two kinds of run
+    /// get no warm-up by default: a load on a user's service, which acts on every message, and a run with too few
+    /// trials to compare anything, unless that run measures what a fault costs.
     pub fn warm_up_limit(&self) -> Duration {
         if let Some(Span(given)) = self.warm_up {
             return given;
@@ -206,8 +208,10 @@ impl Profile {
             toml::from_str(text).map_err(|error| ProfileError::from_toml(origin, text, &error))?;
         profile.source = error::Source::new(origin, text);
         let sets_keys = profile.source.has("workload", "keys");
+        // A trace that `payload` names by its path alone becomes the table `[workload.trace]`.
         profile.workload.adopt_trace(sets_keys);
         if profile.workload.message.is_some() {
+            // A load on a service defaults to one trial and no keys.
             profile.take_defaults_of_services();
         }
         match validate::first_problem(&profile) {
@@ -244,6 +248,7 @@ impl Profile {
                 &format!("{error}; built-in profiles are {}", built_in.join(", ")),
             )
         })?;
+        // `None` means that the file's extension is not that of another tool, so the file is a TOML profile.
         if let Some(imported) = import::import(&text, name_or_path) {
             let imported = imported?;
             for sentence in &imported.remarks {
@@ -259,8 +264,10 @@ impl Profile {
         Ok(profile)
     }
 
-    /// A trace that `payload` names by its path alone is expected to have a field `key`. If it has none, its messages
-    /// go without keys. A field that `[workload.trace]` names must be there.
+    /// Turns keys off, and tells `remark` so, if the trace's first record has no field `key`.
+    ///
+    /// This applies only to a trace that `payload` names by its path alone, where that field's name is our guess. If
+    /// the user has named the field in `[workload.trace]`, its absence stays an error.
     fn drop_keys_that_trace_lacks(&mut self, remark: &mut dyn FnMut(&str)) -> Result<(), ProfileError> {
         let Some(trace) = &mut self.workload.trace else { return Ok(()) };
         if self.source.has("workload", "trace") || !trace.lacks_key() {
@@ -275,18 +282,19 @@ impl Profile {
         self.check()
     }
 
-    /// Whether each shard sees what becomes of its own messages, as with a service. Otherwise any shard may receive them.
+    /// Whether each shard observes the results of the messages that it sent itself, which is so in a load on a service.
+    /// In any other load, a message may be received by any shard.
     pub fn shards_follow_own_messages(&self) -> bool {
         self.workload.message.is_some()
     }
 
-    /// The largest in-flight bound of any phase.
+    /// Returns the largest bound on messages in flight among the phases.
     pub fn max_in_flight(&self) -> u32 {
         self.phases.iter().map(Phase::in_flight).max().unwrap_or(1)
     }
 
-    /// The prefix for an error about a subject's setting: the key's full path, preceded by file and line if the profile
-    /// has them.
+    /// Returns the start of an error message about the setting at `keys` in `[subjects.NAME]`: the setting's full path,
+    /// preceded by file and line if the profile has a table for this subject.
     pub(crate) fn place_of(&self, subject: &str, keys: &[&str]) -> String {
         let path = [&["subjects", subject], keys].concat();
         if self.subjects.contains_key(subject) {
@@ -296,12 +304,12 @@ impl Profile {
         }
     }
 
-    /// Whether it has a `[[fault]]`.
+    /// Whether the profile has a `[[fault]]`.
     pub fn has_faults(&self) -> bool {
         !self.faults.is_empty()
     }
 
-    /// Whether it has a fault of this kind.
+    /// Whether the profile has a fault of this kind.
     pub fn has_fault(&self, kind: FaultKind) -> bool {
         self.faults.iter().any(|fault| fault.is(kind))
     }
@@ -316,12 +324,13 @@ impl Profile {
         self.faults.iter().any(|fault| fault.disk_fault().is_some() || fault.cuts_power())
     }
 
-    /// Whether any fault needs proxies between members.
+    /// Whether any fault needs proxies between a cluster's members, to slow or cut the links between them.
     pub fn degrades_links(&self) -> bool {
         self.faults.iter().any(ScheduledFault::needs_proxies)
     }
 
-    /// Length of a window of the time series in nanoseconds.
+    /// Returns the time that one point of the time series covers, in nanoseconds. This is the profile's `window`,
+    /// widened if the load would otherwise have more than `WINDOWS_MAX` points.
     pub fn window_ns(&self) -> u64 {
         let least = self.planned_duration() / WINDOWS_MAX;
         clock::nanos(self.window.0.max(least))

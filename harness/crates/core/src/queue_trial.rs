@@ -1,4 +1,8 @@
-//! A trial from the opening of its queues to their removal.
+//! Runs one trial, from the opening of its queues to their removal.
+//!
+//! The *subject* is the system under test, and a *topic* is one of its opened queues. A *shard* is one of the processes
+//! that send the load together. A *witness* is an extra queue on the same servers that gets a light load and is read
+//! only after the trial, to show what a restarted server has lost.
 //!
 //! The entry points are not generic, so the loops of every built-in backend are compiled with this crate's optimisation
 //! and not with the caller's.
@@ -34,10 +38,10 @@ mod own_code;
 pub use custom::CustomBackend;
 use open::{Opening, Topics};
 
-/// How long reading the settings, closing and removing may take each.
+/// The time limit for each of these steps: reading the server's settings, closing a topic, and removing it.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// So many failures to close or remove a topic are quoted.
+/// The most failures to close or remove a topic that get a warning each. Further ones are only counted.
 const WARNINGS_MAX: usize = 4;
 
 /// A trial over whichever queue is opened for it.
@@ -62,17 +66,19 @@ impl std::fmt::Debug for QueueTrial<'_> {
 
 type ServerSettings = BTreeMap<String, String>;
 
-/// The outcome, what the queue promised, and the settings quoted from its server.
+/// The result of a trial: its measurement, the delivery guarantee that the queue gave, and the server's settings.
 type PassResult = Result<(Measurement, queue::Promise, ServerSettings), TrialError>;
 
 impl QueueTrial<'_> {
-    /// Starts a runtime for the field `runtime`.
+    /// Starts the one-thread tokio runtime that a caller lends to the trial in the field `runtime`.
     pub fn runtime() -> std::io::Result<Runtime> {
         Builder::new_multi_thread().worker_threads(1).thread_name("queue").enable_all().build()
     }
 
-    /// Opens the subject's queues and runs the trial. The outer error says that they could not be opened, or that a
-    /// user's program or service failed. The inner one is the trial's own.
+    /// Opens the subject's queues with the given `client`, and runs the trial on them.
+    ///
+    /// The outer error means that the queues could not be opened, or that a user's program or service failed. The inner
+    /// error means that the trial itself failed.
     pub fn over_client(self, client: ClientSettings) -> anyhow::Result<PassResult> {
         let topics = match client {
             ClientSettings::Null => self.open_null()?,
@@ -88,15 +94,16 @@ impl QueueTrial<'_> {
         Ok(self.run(&topics))
     }
 
-    /// The null subject stores nothing, so it has no witness.
+    /// Opens the topics of the null subject. That subject stores nothing, so it gets no witness.
     fn open_null(&self) -> Result<Topics, SettingsError> {
         self.reported_opening(self.loaded_topics()).open_null().map_err(|error| self.opening_error(error))
     }
 
-    /// Opens the queues of a built-in backend.
+    /// Opens the queues of a built-in backend, with a witness if the trial needs one.
     fn open_queue(&self, mut queue: QueueConfig) -> Result<Topics, SettingsError> {
         let shard = self.spec.shard.index;
         if shard > 0 {
+            // Some settings, such as Kafka's transactional id, must differ between the shards' clients.
             queue.distinguish(&format!("shard-{shard}"));
         }
         self.reported_opening(self.topics_with_witness())
@@ -104,7 +111,8 @@ impl QueueTrial<'_> {
             .map_err(|error| self.opening_error(error))
     }
 
-    /// Opens a pipeline, and the `witnesses` on its brokers if a fault can wipe those.
+    /// Opens a pipeline as the subject. If a fault restarts its brokers, which may lose their data, this also opens a
+    /// witness for each of the queue settings in `witnesses`.
     fn open_pipeline(
         &self,
         config: &PipelineConfig,
@@ -112,7 +120,8 @@ impl QueueTrial<'_> {
     ) -> Result<Topics, SettingsError> {
         let opening = Opening::new(self.loaded_topics(), self.runtime);
         let mut topics = opening.open_pipeline(config).map_err(|error| self.opening_error(error))?;
-        // The processors also read while the profile's consumers are absent, so any such fault needs a witness.
+        // Unlike `needs_witness`, this also counts faults that come while the profile's consumers are absent: the
+        // pipeline's processors read all the time, so no backlog is left that would show a loss.
         let can_be_wiped = self.spec.profile.faults.iter().any(ScheduledFault::can_wipe);
         if self.can_have_witness() && can_be_wiped {
             for queue in witnesses {
@@ -122,24 +131,26 @@ impl QueueTrial<'_> {
         Ok(topics)
     }
 
-    /// Opens the queues of a user's backend.
+    /// Opens the queues of the backend that a user has registered as `name`, with a witness if the trial needs one.
     fn open_custom(&self, name: &str, settings: &Value) -> anyhow::Result<Topics> {
         let custom = CustomBackend::find(name).with_context(|| format!("the backend `{name}` is gone"))?;
         (custom.open)(settings, self.reported_opening(self.topics_with_witness()))
     }
 
-    /// Opens one queue with a client of ours, as the witness of a subject that has another client.
+    /// Opens a single witness queue with a built-in client. This is for a pipeline or a user's program, whose own
+    /// client does not open the witness.
     fn open_separate_witness(&self, queue: &QueueConfig) -> Result<Topics, SettingsError> {
         Opening::new(0..1, self.runtime).open_queue(queue).map_err(|error| self.opening_error(error))
     }
 
-    /// An opening that reports its progress, and that ends early if the trial is stopped.
+    /// Prepares to open the topics with these numbers. The returned `Opening` reports its progress after each topic,
+    /// and gives up if the trial is stopped while many topics are being opened.
     fn reported_opening(&self, topics: Range<u16>) -> Opening<'_> {
         let count = topics.len();
         let mut preparation = trial::Preparation::new(Step::Opening, count);
         Opening::new(topics, self.runtime).after_each(move || {
             preparation.advance(&mut |event| (self.emit)(&event));
-            // With few topics, a trial that is stopped at once still has its record.
+            // A few topics are opened to the end even after a stop, so that the stopped trial still gets a record.
             if count > trial::TOPICS_AT_ONCE && self.stop.is_cancelled() {
                 return Err(trial::interrupted());
             }
@@ -147,15 +158,18 @@ impl QueueTrial<'_> {
         })
     }
 
+    /// Adds the subject's name to the error of a queue that could not be opened.
     fn opening_error(&self, source: QueueError) -> SettingsError {
         SettingsError::Queue { subject: self.spec.subject.clone(), source }
     }
 
-    /// Starts a user's program and runs the trial.
+    /// Starts a user's program as the subject, opens a witness if one is needed, and runs the trial.
     fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
+        // Notes why the program failed, if it does, and then stops the trial.
         let failure = Failure::new(self.stop);
-        // Only a power cut depends on how the program stores its jobs, so only then does the program itself fill the
-        // witness. Otherwise a client of ours does, and the program's workers need not see those messages.
+        // What survives a power cut depends on how the program stores its jobs, so in that case the program itself
+        // sends the witness's messages. Otherwise a built-in client sends them, and the program's workers need not see
+        // them.
         let program_fills_witness = self.needs_witness() && witness::meets_power_cut(&self.spec.profile);
         let witness_load =
             if program_fills_witness { Some(witness::profile(&self.spec.profile, 1)) } else { None };
@@ -164,6 +178,7 @@ impl QueueTrial<'_> {
         let opened = block_on(self.runtime, self.stop.run_until_cancelled(opening));
         let programs =
             opened.context("interrupted before the program was ready")?.map_err(anyhow::Error::msg)?;
+        // `erase_receivers` wraps each program as a `Topic`. `None` gives it the default abilities.
         let mut topics: Topics =
             programs.into_iter().map(|program| trial::erase_receivers(program, None)).collect();
         if self.needs_witness()
@@ -175,19 +190,23 @@ impl QueueTrial<'_> {
         self.run_until_failure(&topics, &failure)
     }
 
-    /// Connects to a service's broker and runs the trial.
+    /// Connects to the broker from which a user's service reads, and runs the trial against that service.
     fn over_service(self, config: &ServiceConfig, broker: &QueueConfig) -> anyhow::Result<PassResult> {
+        // Notes why the service failed, if it does, and then stops the trial.
         let failure = Failure::new(self.stop);
         let TrialConfig { profile, trial_id, shard, .. } = &self.spec;
         let opening = Service::open(config, broker, profile, *trial_id, *shard, failure.clone());
         let opened = block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
+        // `erase_receivers` wraps the service as the trial's only `Topic`.
         let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];
         self.run_until_failure(&topics, &failure)
     }
 
-    /// Runs the trial. If the client notes a `failure`, that stops the trial and replaces its result.
+    /// Runs the trial over a user's program or service. If the client reports to `failure` meanwhile, the trial stops,
+    /// and the reported reason is returned as the error in place of the trial's result.
     fn run_until_failure(self, topics: &[Arc<dyn Topic>], failure: &Failure) -> anyhow::Result<PassResult> {
+        // `failure.stop` is a child of `self.stop`, so either of them stops the trial.
         let result = QueueTrial { stop: &failure.stop, ..self }.run(topics);
         match failure.reason() {
             Some(reason) => anyhow::bail!("{reason}"),
@@ -195,23 +214,26 @@ impl QueueTrial<'_> {
         }
     }
 
-    /// One shard of a trial has the witness. Shards without a coordinator get no faults.
+    /// Whether this shard is the one that may open a witness. Only the first shard does. If several shards run without
+    /// a coordinator to send them `orders`, nobody injects faults, so none of them needs a witness.
     fn can_have_witness(&self) -> bool {
         let shard = self.spec.shard;
         shard.index == 0 && (shard.of == 1 || self.orders.is_some())
     }
 
+    /// Whether this shard must open a witness: it is the shard for that, and a fault makes a server start again.
     fn needs_witness(&self) -> bool {
         self.can_have_witness() && witness::is_needed(&self.spec.profile)
     }
 
-    /// The numbers of the topics that take the load, and its dead letters.
+    /// Returns the numbers of the topics that the load is sent to, followed by that of the dead-letter queue if there
+    /// is one.
     fn loaded_topics(&self) -> Range<u16> {
         let first = self.spec.first_topic;
         first..first.saturating_add(self.spec.profile.queues())
     }
 
-    /// The loaded topics, and one more if this shard needs a witness.
+    /// Returns the numbers of the load's topics, and one more for the witness if this shard needs one.
     fn topics_with_witness(&self) -> Range<u16> {
         let mut topics = self.loaded_topics();
         if self.needs_witness() {
@@ -220,8 +242,11 @@ impl QueueTrial<'_> {
         topics
     }
 
-    /// Whether this shard removes its topics at the end. Any shard may create the group of consumers that come late.
-    /// That group must stay until the first shard, which ends last, removes it.
+    /// Whether this shard deletes its topics from the server when the trial ends.
+    ///
+    /// Usually every shard does. But if consumers are absent at first, any shard may be the one that creates their
+    /// group. The group must stay until all shards are done, so only the first shard, which ends last, removes the
+    /// topics then.
     fn removes_topics(&self) -> bool {
         let consumers_come_late =
             self.spec.profile.phases.iter().any(|phase| phase.consumers == Consumers::Absent);
@@ -230,7 +255,8 @@ impl QueueTrial<'_> {
         !leaves_it_to_first_shard
     }
 
-    /// Runs the load on the opened `topics`, and closes them. Any witnesses come after the loaded topics.
+    /// Runs the load on the opened `topics`, closes them, and checks that the clients themselves worked. In `topics`,
+    /// the load's topics come first and any witnesses after them.
     fn run(mut self, topics: &[Arc<dyn Topic>]) -> PassResult {
         let removes = self.removes_topics();
         let orders = self.orders.take();
@@ -238,7 +264,7 @@ impl QueueTrial<'_> {
 
         let stop = self.stop.child_token();
         let measured = self.measure(loaded, witnesses, orders, &stop, &mut |event| {
-            // The trial reports all the time, so a client that has failed for good stops it soon.
+            // Events come all through the trial, so a check at each one soon notices a client that has failed for good.
             if own_code::check_clients(topics, &self.spec.user_code).is_err() {
                 stop.cancel();
             }
@@ -246,15 +272,17 @@ impl QueueTrial<'_> {
         });
         let server_settings = block_on(self.runtime, self.close(topics, removes));
 
-        // The failure of a client explains whatever else went wrong, so it goes first.
+        // A client's failure explains any error of the trial, so it is returned in preference to that error.
         own_code::check_clients(topics, &self.spec.user_code)?;
         let mut measurement = measured?;
         own_code::check_headers(&measurement.trial, loaded[0].backend(), &self.spec.profile)?;
+        // Marks the delivery verdict as unproven if a user's client or handler mostly failed.
         own_code::add_facts(&mut measurement, loaded, &self.spec);
         Ok((measurement, topics[0].promise(), server_settings))
     }
 
-    /// Sends the load to the `loaded` topics. If there are `witnesses`, it fills and checks those beside it.
+    /// Sends the load to the `loaded` topics and returns its measurement. Any `witnesses` get their own light load at
+    /// the same time, and are read and checked afterwards.
     fn measure(
         &self,
         loaded: &[Arc<dyn Topic>],
@@ -272,10 +300,12 @@ impl QueueTrial<'_> {
         })
     }
 
-    /// Reads the server's settings for the record, and then closes the topics. The results are complete by now, so
-    /// failures here are only warnings.
+    /// Reads the server's settings for the record, closes the topics and, if `removes` is true, deletes them from the
+    /// server. Returns the settings, or an empty map if they cannot be read.
+    ///
+    /// The trial's results are complete by this time, so a failure here causes at most a warning.
     async fn close(&self, topics: &[Arc<dyn Topic>], removes: bool) -> ServerSettings {
-        // The settings of all topics are the same but for their names.
+        // The topics differ only in their names, so the first one's settings stand for all.
         let read = tokio::time::timeout(CLOSE_DEADLINE, topics[0].effective_settings()).await;
 
         let failures = trial::for_each_topic(topics, |topic| close_topic(topic, removes)).await.concat();
@@ -302,7 +332,8 @@ impl QueueTrial<'_> {
     }
 }
 
-/// Closes a topic and, if it `removes`, deletes what the trial created on the server. Returns a text for each failure.
+/// Closes a topic and, if `removes` is true, deletes what the trial created on the server. Returns a text for each
+/// failure.
 async fn close_topic(topic: &Arc<dyn Topic>, removes: bool) -> Vec<String> {
     let mut failures = Vec::new();
     if let Err(error) = topic.close(CLOSE_DEADLINE).await {

@@ -16,7 +16,7 @@ pub(crate) enum Draw {
     Failure,
 }
 
-/// How long the first attempt at a message takes.
+/// Returns how long the simulated work takes in the first attempt at a message; zero without a table `[consumer]`.
 pub(crate) fn first_work(profile: &Profile, seed: u64, message: &Envelope) -> Duration {
     match &profile.consumer {
         Some(settings) => work(settings, seed, message, 1),
@@ -24,14 +24,16 @@ pub(crate) fn first_work(profile: &Profile, seed: u64, message: &Envelope) -> Du
     }
 }
 
-/// How long this attempt at a message takes, counted from 1.
+/// Returns how long the simulated work takes in this attempt at a message. Attempts are counted from 1.
 pub(crate) fn work(settings: &Consumer, seed: u64, message: &Envelope, attempt: u32) -> Duration {
+    // The Box-Muller transform needs two uniform numbers to draw one time from the work's distribution.
     let radius = draw(seed, message, attempt, Draw::Radius);
     let angle = draw(seed, message, attempt, Draw::Angle);
     settings.work.draw([radius, angle])
 }
 
-/// A number between 0 and 1 that is the same for every subject. Attempt 0 stands for the message as a whole.
+/// Returns a pseudo-random number between 0 and 1 that depends only on the arguments, so every system under test gets
+/// the same one. Pass attempt 0 for a draw that concerns the message as a whole, such as whether it always fails.
 pub(crate) fn draw(seed: u64, message: &Envelope, attempt: u32, what: Draw) -> f64 {
     let mut hash = seed;
     for part in [u64::from(message.producer), message.sequence, u64::from(attempt), what as u64] {

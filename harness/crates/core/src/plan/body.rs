@@ -1,4 +1,7 @@
-//! Message bodies: the bytes that follow the envelope.
+//! Message bodies: the bytes that follow the *envelope*, which holds a message's sequence number, due time and
+//! checksum.
+//!
+//! A *slot* is the place of one message in its phase. A *shard* is one of the processes that send the load together.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -34,7 +37,7 @@ enum Form {
 }
 
 impl Bodies {
-    /// The bodies of `payload`, for the whole plan.
+    /// Builds the bodies that `payload` describes, for the whole plan. `for_shard` narrows them to one shard.
     ///
     /// # Errors
     /// When a payload file cannot be read.
@@ -60,20 +63,21 @@ impl Bodies {
         Ok(Self { form: Form::Pool(pool.into()), shard: Shard::WHOLE })
     }
 
-    /// The same bodies, for the slots of one shard.
+    /// Returns the same bodies, to be looked up by the slot numbers of `shard`. The bytes are shared, not copied.
     #[must_use]
     pub(crate) fn for_shard(&self, shard: Shard) -> Self {
         Self { shard, ..self.clone() }
     }
 
-    /// The same bodies with a letter, a digit, `-` or `_` in place of each byte. Those of a trace stay as they are.
+    /// Returns a copy in which each byte is replaced by a letter, a digit, `-` or `_`. A trace's bodies stay as they
+    /// are.
     #[must_use]
     pub fn to_text(&self) -> Self {
         let Form::Pool(pool) = &self.form else { return self.clone() };
         Self { form: Form::Pool(pool.iter().map(|body| as_letters(body)).collect()), shard: self.shard }
     }
 
-    /// The body of the shard's slot `n`.
+    /// Returns the body of the shard's slot `n`. The pool or trace repeats when the slots outnumber its bodies.
     #[inline]
     pub fn body(&self, n: u64) -> Cow<'_, [u8]> {
         let slot = self.shard.slot_in_whole_plan(n);
@@ -92,26 +96,29 @@ impl Bodies {
     }
 }
 
+/// Returns the pool's body for `slot`, starting again at the first body after the last.
 #[inline]
 fn take_in_turn(pool: &[Bytes], slot: u64) -> &Bytes {
     let index = usize::try_from(slot % pool.len() as u64).expect("below the length of the pool");
     &pool[index]
 }
 
-/// What a message of `size` leaves for the body behind its envelope.
+/// Returns the length of the body in a message of `size` bytes, which includes the envelope.
 fn body_len(size: Size) -> usize {
     usize::try_from(size.0).unwrap_or(usize::MAX).saturating_sub(envelope::LEN)
 }
 
+/// Maps each byte to one of 64 printable characters. The length stays the same.
 fn as_letters(body: &[u8]) -> Bytes {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     body.iter().map(|byte| LETTERS[usize::from(byte % 64)]).collect()
 }
 
-/// Builds bodies of `len` bytes. `fill` gets each with its index.
+/// Builds a pool of bodies of `len` bytes each, so many that none repeats within a compressor's window. `fill` is
+/// called with each zeroed body and its index.
 fn build_pool(len: usize, fill: impl Fn(&mut [u8], u64)) -> Vec<Bytes> {
     let least = POOL_BYTES.div_ceil(len.saturating_add(envelope::LEN)).max(POOL_MIN);
-    // A shard or a producer takes every k-th slot. With a prime count it still goes through the whole pool.
+    // Each of k shards or producers takes every k-th slot. With a prime count, each still goes through the whole pool.
     let count = first_prime_from(least);
     // The bodies lie side by side in one buffer, so the processor prefetches the next one.
     let mut buffer = vec![0; count * len];
@@ -122,6 +129,7 @@ fn build_pool(len: usize, fill: impl Fn(&mut [u8], u64)) -> Vec<Bytes> {
     (0..count).map(|index| buffer.slice(index * len..(index + 1) * len)).collect()
 }
 
+/// Returns the smallest prime number that is at least `least`.
 fn first_prime_from(least: usize) -> usize {
     let mut candidate = least;
     while (2..=candidate.isqrt()).any(|divisor| candidate.is_multiple_of(divisor)) {
@@ -130,7 +138,7 @@ fn first_prime_from(least: usize) -> usize {
     candidate
 }
 
-/// Fills the first `random_ratio` of `body` with random bytes, and leaves the rest as it is.
+/// Fills the start of `body` with random bytes. `random_ratio`, from 0 to 1, is the share of the body that is filled.
 fn fill_randomly(body: &mut [u8], random_ratio: f64, seed: u64) {
     let len = body.len();
     #[expect(
@@ -166,7 +174,7 @@ fn fill_with_json(body: &mut [u8], seed: u64) {
     body[len..].fill(b' ');
 }
 
-/// A small JSON object, whose values come from different bits of `random`.
+/// Formats a made-up reading of an electricity meter as a JSON object. Its values come from different bits of `random`.
 fn meter_reading(random: u64) -> String {
     let device = random % 10_000;
     let whole_kwh = (random >> 16) & 0xff;

@@ -1,4 +1,4 @@
-//! Which key each slot carries.
+//! Chooses the key of each *slot*, which is the place of one message in its phase.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ enum Form {
 }
 
 impl KeyChoice {
-    /// The choice for one phase.
+    /// Prepares the choice of keys for one shard in one phase, by the distribution `keys`.
     pub fn new(keys: Keys, trace: Option<&Arc<Recording>>, seed: u64, shard: Shard) -> Self {
         let form = match keys {
             Keys::None => Form::None,
@@ -38,7 +38,8 @@ impl KeyChoice {
         Self { seed, shard, form }
     }
 
-    /// The index of the key that the shard's slot `n` carries.
+    /// Returns the index into `Plan::keys` of the key that the shard's slot `n` carries. A load without keys always
+    /// gets 0, the index of the empty key.
     pub fn of_slot(&self, n: u64) -> u32 {
         let slot = self.shard.slot_in_whole_plan(n);
         match &self.form {
@@ -60,7 +61,7 @@ impl KeyChoice {
     }
 }
 
-/// For each key, the share of the messages that have this key or one before it.
+/// Computes the cumulative Zipf distribution: entry k is the share of all messages that have one of the keys 0 to k.
 fn cumulative_zipf_shares(count: u32, exponent: f64) -> Arc<[f64]> {
     let mut sum = 0.0;
     let mut shares = Vec::with_capacity(count as usize);

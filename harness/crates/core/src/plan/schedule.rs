@@ -1,4 +1,5 @@
-//! When each slot of an open phase is due.
+//! Computes when each *slot* of an open phase is due. A slot is the place of one message in its phase, and the slots
+//! are dealt out in turn to the *shards*, the processes that send the load.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +44,14 @@ struct Piece {
 }
 
 impl Piece {
-    /// How many messages of the phase are due up to its end.
+    /// Returns how many messages are due from the start of the phase to the end of this piece.
     fn messages_until_end(&self) -> f64 {
         let mean_per_s = (self.from_per_s + self.to_per_s) / 2.0;
         self.messages_before + mean_per_s * self.length_s
     }
 
-    /// When the phase's message number `message`, which is one of this piece, is due. In seconds from the phase's start.
+    /// Returns when a message is due, in seconds from the phase's start. `message` is its number in the whole phase,
+    /// and must fall within this piece. With Poisson arrivals, the number has a fraction.
     fn due_s(&self, message: f64) -> f64 {
         let nth = message - self.messages_before;
         let from = self.from_per_s;
@@ -57,8 +59,8 @@ impl Piece {
             // The same result as below, without a root and a second division for each message.
             nth / from
         } else {
-            // By the time t, `from·t + slope·t²/2` messages are due. This solves for t, in the form that does not cancel
-            // where the ramp is flat.
+            // By the time t, `from·t + slope·t²/2` messages are due. This solves for t, with the form of the quadratic
+            // formula that keeps its precision when the slope is near zero.
             let slope = (self.to_per_s - from) / self.length_s;
             let root = (from * from + 2.0 * slope * nth).max(0.0).sqrt();
             2.0 * nth / (from + root)
@@ -68,7 +70,8 @@ impl Piece {
 }
 
 impl Schedule {
-    /// The schedule of `shard` for a rate over `span`. With a `poisson_seed` the gaps are random, and otherwise even.
+    /// Computes the due times of `shard` in a phase that lasts for `span`. With a `poisson_seed` the gaps between
+    /// messages are random, and otherwise even. A rate that replays a trace takes the trace's own times.
     ///
     /// # Panics
     /// When the rate refers to a trace that is not given; profiles are validated against that.
@@ -103,7 +106,7 @@ impl Schedule {
         self.slots
     }
 
-    /// How many of them are due within `length` of the phase's start.
+    /// Returns how many of this shard's slots are due within `length` of the phase's start.
     pub fn slots_within(&self, length: Duration) -> u64 {
         if length >= self.span {
             return self.slots;
@@ -144,6 +147,7 @@ impl Schedule {
             }
             Form::Pieces(pieces) => {
                 let message = slot as f64;
+                // The message belongs to the last piece that begins at or before it.
                 let pieces_begun = pieces.partition_point(|piece| piece.messages_before <= message);
                 let piece = &pieces[pieces_begun.saturating_sub(1)];
                 // Adding a half rounds to the nearest. `round` would be a call into the C library.
@@ -153,6 +157,7 @@ impl Schedule {
     }
 }
 
+/// Drops the fraction of a count or a time that is not negative.
 #[inline]
 #[expect(
     clippy::cast_possible_truncation,
@@ -163,7 +168,8 @@ fn truncate(number: f64) -> u64 {
     number as u64
 }
 
-/// Cuts a rate over `span` into pieces of linear rate, in time order. A trace has none.
+/// Cuts a phase of length `span` into pieces in each of which the rate is constant or changes linearly, in time order.
+/// Returns no pieces for a trace, which has its own due times.
 fn linear_pieces(shape: &RateShape, span: Duration) -> Vec<Piece> {
     let span_s = span.as_secs_f64();
     let mut pieces = Vec::new();
@@ -198,23 +204,27 @@ fn append_piece(pieces: &mut Vec<Piece>, length_s: f64, from: Rate, to: Rate) {
     pieces.push(Piece { start_s, length_s, from_per_s: from.get(), to_per_s: to.get(), messages_before });
 }
 
-/// The integral of the rate over all pieces.
+/// Returns how many messages are due in all pieces together: the integral of the rate, which may have a fraction.
 fn expected_messages(pieces: &[Piece]) -> f64 {
     pieces.last().map_or(0.0, Piece::messages_until_end)
 }
 
-/// How many messages are due in the pieces, if the first is due at the very start and the gaps are even.
+/// Counts the messages that are due in the pieces, if the first is due at the very start and the gaps are even.
 fn count_even_arrivals(pieces: &[Piece]) -> u64 {
     let expected = expected_messages(pieces);
     if expected == 0.0 {
         return 0;
     }
-    // A message at the very end belongs to the next phase, even if rounding puts the end slightly late.
+    // A message that is due exactly at the end belongs to the next phase. The small margins keep it out even if a
+    // rounding error has made `expected` slightly too large.
     let just_below = expected * (1.0 - 1e-14) - 1e-6;
     truncate(just_below.ceil()).max(1)
 }
 
-/// The due times of a Poisson process with the pieces' rate, in nanoseconds.
+/// Draws the due times of a Poisson process that follows the pieces' rate, in nanoseconds from the phase's start.
+///
+/// An even schedule looks up the due times of the message numbers 0, 1, 2, and so on. This looks up numbers that grow
+/// by a random, exponentially distributed step with a mean of 1.
 ///
 /// With even gaps, the messages number 0, 1, 2, … are due. Here the number grows by a random step whose mean is 1.
 fn draw_poisson_arrivals(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64> {
@@ -238,7 +248,8 @@ fn draw_poisson_arrivals(pieces: &[Piece], span: Duration, seed: u64) -> Vec<u64
     }
 }
 
-/// How many messages of a trace are due within `span`.
+/// Counts the messages that are due within `span` when a trace is replayed at `pace`, over and over if the pace
+/// repeats.
 fn count_replayed(trace: &Recording, pace: TracePace, span: Duration) -> u64 {
     let span_ns = clock::nanos(span);
     let pass_ns = trace.period_ns(pace.speed);

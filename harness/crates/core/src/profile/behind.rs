@@ -1,4 +1,5 @@
-//! The key `stop_when_behind`: a trial leaves out its remaining phases once the subject is far behind, or takes nothing.
+//! The key `stop_when_behind`: a trial leaves out its remaining phases once the system under test (the *subject*) is
+//! far behind, or acknowledges nothing.
 //!
 //! This only spares a subject a load that it cannot carry. Whether it kept up with a phase is judged afterwards.
 
@@ -8,7 +9,7 @@ use crate::clock::{self, Nanos};
 /// A subject is far behind if it needs a phase's length, divided by this, to catch up.
 const LENGTH_DIVISOR: u64 = 4;
 
-/// Watches how late each phase of a trial is over.
+/// Watches how long after its planned end each phase of a trial finishes, to decide whether the trial should go on.
 pub(crate) struct BehindWatch {
     is_on: bool,
     /// The least so far. A far server or the consumers' work adds as much to every phase.
@@ -22,16 +23,22 @@ impl BehindWatch {
         Self { is_on: profile.stop_when_behind, usual_late_ns: None, acknowledged: 0 }
     }
 
-    /// Whether the trial ends after `phase`, because nothing was acknowledged since the last call. A dead subject fails
-    /// fast, so it is never late. `acknowledged` counts from the start of the trial.
+    /// Whether the trial should end after the measured `phase`, because the subject has acknowledged no message since
+    /// the last call. `acknowledged` counts from the start of the trial. Always false without `stop_when_behind`.
+    ///
+    /// `ends_trial` would miss a dead subject: every send to it fails at once, so the phase does not finish late.
     pub(crate) fn has_died(&mut self, phase: &Phase, acknowledged: u64) -> bool {
         let before = std::mem::replace(&mut self.acknowledged, acknowledged);
         self.is_on && phase.measured && acknowledged == before
     }
 
-    /// Whether the trial ends after `phase`. Its last message arrived `late_ns` after its planned end, or `None` if some
-    /// have not arrived yet.
+    /// Whether the trial should end after the measured, open `phase`, because the subject is far behind. Always false
+    /// without `stop_when_behind`.
+    ///
+    /// `late_ns` is how long after the phase's planned end its last message arrived. `None` means that some messages
+    /// are still missing, which counts as far behind.
     pub(crate) fn ends_trial(&mut self, phase: &Phase, late_ns: Option<Nanos>) -> bool {
+        // The smallest delay of the earlier phases is normal for this subject, so it is allowed on top.
         let allowed_ns = self.usual_late_ns.unwrap_or(0) + clock::nanos(phase.duration.0) / LENGTH_DIVISOR;
         if let Some(late_ns) = late_ns {
             self.usual_late_ns = Some(self.usual_late_ns.unwrap_or(late_ns).min(late_ns));

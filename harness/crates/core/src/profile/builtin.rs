@@ -35,12 +35,12 @@ const ALL: [(&str, &str); 32] = [
     ("cluster", include_str!("../../profiles/cluster.toml")),
 ];
 
-/// Names, in the order in which they are listed.
+/// Returns the names of the built-in profiles, in the order in which they are listed to the user.
 pub fn names() -> impl Iterator<Item = &'static str> {
     ALL.into_iter().map(|(name, _)| name)
 }
 
-/// The text of a built-in profile.
+/// Returns the TOML text of a built-in profile, or `None` if there is none of this name.
 pub fn text(name: &str) -> Option<&'static str> {
     ALL.into_iter().find(|(known, _)| *known == name).map(|(_, text)| text)
 }

@@ -65,12 +65,13 @@ impl Default for Consumer {
 }
 
 impl Consumer {
-    /// The prefetch in effect. By default it is twice the concurrency, and at least 10.
+    /// Returns the most unacknowledged messages that a consumer may hold. The default is twice the concurrency, at
+    /// least 10.
     pub fn prefetch(&self) -> u32 {
         self.prefetch.unwrap_or(self.concurrency.saturating_mul(2).clamp(10, PREFETCH_MAX))
     }
 
-    /// The mean number of attempts for a message.
+    /// Returns the mean number of attempts that a message takes, given the shares that fail and `max_attempts`.
     pub fn mean_attempts(&self) -> f64 {
         // An attempt takes place if all before it have failed.
         let mut usual_attempts = 0.0;
@@ -88,7 +89,8 @@ impl Consumer {
         self.fail.get() > 0.0 || self.always_fail.get() > 0.0 || self.has_failing_handler
     }
 
-    /// What keeps these consumers in one process, and why.
+    /// Returns why these consumers must all run in one process, as the end of a sentence such as "must be 1 with …".
+    /// Returns `None` if they can be spread over several shards.
     pub fn needs_one_shard(&self) -> Option<&'static str> {
         if self.fails() {
             Some("jobs that fail: one process counts a message's attempts")
@@ -107,14 +109,16 @@ impl Consumer {
 }
 
 impl Profile {
-    /// Leaves `consumer.work` to a user's function, which `may_fail` a job for good.
+    /// Turns the simulated work off, because a user's handler function does the work. `may_fail` says whether the
+    /// handler can fail a job for good, in which case the trial needs a dead-letter queue.
     pub fn use_handler(&mut self, may_fail: bool) {
         let consumer = self.consumer.get_or_insert_default();
         consumer.work = Consumer::default().work;
         consumer.has_failing_handler = may_fail;
     }
 
-    /// The most messages a second that the workers of all shards at the start can finish; `None` if work takes no time.
+    /// Returns the most messages per second that the workers of all shards can finish, counting the consumers that are
+    /// there from the start. Returns `None` if work takes no time, so that the workers set no limit.
     pub fn worker_limit_per_s(&self) -> Option<f64> {
         let consumer = self.consumer.as_ref()?;
         let work = consumer.work.mean();
@@ -128,7 +132,8 @@ impl Profile {
         Some(workers / seconds_per_message)
     }
 
-    /// Gives a single shard the workers of all, for a subject that only one process can load.
+    /// Reduces the profile to one shard, whose consumers get the concurrency and prefetch of all shards together. This
+    /// is for a subject that only one process can load. Does nothing without a table `[consumer]`.
     pub fn gather_workers(&mut self) {
         let Some(consumer) = &mut self.consumer else { return };
         if self.shards <= 1 {
@@ -141,7 +146,8 @@ impl Profile {
         self.shards = 1;
     }
 
-    /// Removes the faults and the consumers' events, for a load with other phases.
+    /// Removes the faults and the consumers' events. Their times refer to the profile's phases, so a caller that
+    /// replaces the phases must drop them.
     pub fn clear_timeline(&mut self) {
         self.faults.clear();
         if let Some(consumer) = &mut self.consumer {
@@ -149,7 +155,7 @@ impl Profile {
         }
     }
 
-    /// The queues of a trial: one for each topic, and then one for dead letters if consumers fail.
+    /// Returns how many queues a trial opens: one for each topic, and one more for dead letters if consumers can fail.
     pub fn queues(&self) -> u16 {
         let has_dead_letters = self.consumer.as_ref().is_some_and(Consumer::fails);
         self.workload.topics.saturating_add(u16::from(has_dead_letters))

@@ -55,7 +55,8 @@ impl<'a> Document<'a> {
         Mapping { document: self, path: String::new(), line: None, entries: &self.root }
     }
 
-    /// Attaches the remarks to the imported profile, or the unknown keys to the error.
+    /// Ends the import with the result of reading the document. A profile is returned with all remarks. An error is
+    /// returned with the remarks about unknown keys, since a misspelt key may be its cause.
     pub(super) fn finish(self, read: Result<Profile, ProfileError>) -> Result<Import, ProfileError> {
         match read {
             Ok(profile) => Ok(Import { profile, remarks: self.remarks.into_inner() }),
@@ -73,7 +74,8 @@ impl<'a> Mapping<'a> {
         self.entries.contains_key(key)
     }
 
-    /// An error about `key`, at its line. If the key is missing, the error has the table's line.
+    /// Builds an error about `key` that names the key's line, or the table's line if the key is missing. `message`
+    /// continues a sentence that begins with the key.
     pub(super) fn about(&self, key: &str, message: &str) -> ProfileError {
         let message = format!("`{}` {message}", self.path_of(key));
         match self.entries.get(key).map(|node| node.line).or(self.line) {
@@ -97,7 +99,7 @@ impl<'a> Mapping<'a> {
         }
     }
 
-    /// Records one remark that lists the keys of `idle` that are present.
+    /// Records one remark that lists which of the keys in `idle` this table has, and says that they have no effect.
     pub(super) fn remark_no_effect(&self, idle: &[&str]) {
         let mut given = self.keys().filter(|key| idle.contains(key));
         let Some(first) = given.next() else { return };
@@ -109,6 +111,7 @@ impl<'a> Mapping<'a> {
         self.remark(first, &format!("has no effect here{others}"));
     }
 
+    /// Returns the single value under `key`, or `None` if the key is missing. A list or a table there is an error.
     pub(super) fn text(&self, key: &str) -> Result<Option<&'a str>, ProfileError> {
         match self.entries.get(key).map(|node| &node.value) {
             None => Ok(None),
@@ -117,7 +120,7 @@ impl<'a> Mapping<'a> {
         }
     }
 
-    /// The table under a key.
+    /// Returns the table under `key`, or `None` if the key is missing. Any other value there is an error.
     pub(super) fn table(&self, key: &str) -> Result<Option<Mapping<'a>>, ProfileError> {
         match self.entries.get(key) {
             None => Ok(None),
@@ -145,7 +148,8 @@ impl<'a> Mapping<'a> {
         Ok(items)
     }
 
-    /// A count, a size or a time. As in the other tools, `100.0` and `1e3` are whole numbers.
+    /// Reads a whole number, or returns `None` if the key is missing. As in the other tools, `100.0` and `1e3` are
+    /// whole.
     pub(super) fn number(&self, key: &str) -> Result<Option<u32>, ProfileError> {
         let Some(number) = self.float(key, WHOLE)? else { return Ok(None) };
         if number.fract() != 0.0 || !(0.0..=f64::from(u32::MAX)).contains(&number) {
@@ -156,6 +160,7 @@ impl<'a> Mapping<'a> {
         Ok(Some(whole))
     }
 
+    /// Reads a number from 0 to 1, or returns `None` if the key is missing.
     pub(super) fn share(&self, key: &str) -> Result<Option<f64>, ProfileError> {
         let wants = "must be a number from 0 to 1";
         match self.float(key, wants)? {
@@ -164,6 +169,7 @@ impl<'a> Mapping<'a> {
         }
     }
 
+    /// Reads a boolean. A missing key is false.
     pub(super) fn flag(&self, key: &str) -> Result<bool, ProfileError> {
         // Accept any case, and the yes/no and on/off of older YAML.
         match self.text(key)?.map(str::to_ascii_lowercase).as_deref() {
@@ -173,6 +179,8 @@ impl<'a> Mapping<'a> {
         }
     }
 
+    /// Reads any number, or returns `None` if the key is missing. `wants` is the error's text if the value is no
+    /// number.
     fn float(&self, key: &str, wants: &str) -> Result<Option<f64>, ProfileError> {
         let Some(text) = self.text(key)? else { return Ok(None) };
         // YAML lets digits be grouped: 1_000_000.

@@ -94,7 +94,8 @@ impl PartialEq for Source {
 }
 
 impl super::Profile {
-    /// Lets errors name the lines of the file that `earlier` came from, for a profile that was made from that one.
+    /// Takes over the source text of `earlier`, from which this profile was derived, so that errors can still name the
+    /// file and line. The cached trace and outline of messages come with it.
     pub fn keep_source_of(&mut self, earlier: &Self) {
         self.source = earlier.source.clone();
     }
@@ -118,7 +119,7 @@ impl Source {
         value.get_ref().as_table().is_some_and(|table| table.contains_key(key))
     }
 
-    /// The same for a key outside all tables.
+    /// Whether the text sets `key` at its top level, outside all tables.
     pub(super) fn has_at_top(&self, key: &str) -> bool {
         toml::de::DeTable::parse(&self.text).is_ok_and(|parsed| parsed.get_ref().contains_key(key))
     }
@@ -155,7 +156,8 @@ fn dotted(path: &[Step]) -> String {
     out
 }
 
-/// The line of the value at `path`, or of its nearest ancestor that is in the text.
+/// Finds the line of the value at `path` in the TOML `text`, or else that of its nearest ancestor. Returns `None` if
+/// the text has no part of the path, or cannot be parsed.
 fn locate(text: &str, path: &[Step]) -> Option<usize> {
     let document = toml::de::DeTable::parse(text).ok()?;
     let mut offset = None;
@@ -175,7 +177,8 @@ fn locate(text: &str, path: &[Step]) -> Option<usize> {
     offset.map(|offset| line_of(text, offset))
 }
 
-/// A hint where the parser's `message` does not show what is wrong with a line, as in text that was pasted.
+/// Returns a hint if the `line` has a fault that the parser's `message` does not make plain, as is common in pasted
+/// text.
 fn hidden_cause(line: &str, message: &str) -> Option<&'static str> {
     if line.contains(['\u{a0}', '\u{202f}']) {
         Some(" (this line has a no-break space: type a plain one)")
@@ -195,7 +198,7 @@ fn refuses_quoted_number(message: &str) -> bool {
     string.parse::<f64>().is_ok()
 }
 
-/// An example of the key that a profile lacks.
+/// Returns a hint with an example if the parser's `message` is about a missing key that we have an example for.
 fn what_to_add(message: &str) -> Option<&'static str> {
     let missing_key = message.strip_prefix("missing field `")?.strip_suffix('`')?;
     Some(match missing_key {
@@ -218,7 +221,8 @@ pub(crate) fn with_suggestion(message: String) -> String {
     message + &suggestion
 }
 
-/// For a message like "unknown field `rtae`, expected `rate` or `name`", a hint at the word that was probably meant.
+/// Returns a hint at the word that was probably meant, for a message like "unknown field `rtae`, expected `rate` or
+/// `name`". Returns `None` for any other kind of message, and an empty hint if no word is close.
 fn suggestion(message: &str) -> Option<String> {
     let (found, expected) = message.split_once("expected")?;
     if !found.contains("unknown") {

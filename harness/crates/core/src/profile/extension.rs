@@ -37,22 +37,24 @@ pub struct LoadEnd {
 }
 
 impl LoadEnd {
-    /// Only the first order counts.
+    /// Tells all threads of the trial that the faults are over, and when the load may end. Later orders are ignored.
     pub fn announce(&self, order: EndOrder) {
         let _ = self.order.set(order);
         self.has_come.cancel();
     }
 
+    /// Returns the order to end the load, or `None` if it has not come yet.
     pub(crate) fn order(&self) -> Option<&EndOrder> {
         self.order.get()
     }
 
-    /// Whether the last phase was added as an extension, and the faults have ended without it.
+    /// Whether the trial should skip its last phase: `extend_load` added that phase as a reserve, and the faults are
+    /// over.
     pub(crate) fn leaves_out_last_phase(&self) -> bool {
         self.order().is_some_and(|order| order.last_phase.is_zero())
     }
 
-    /// Waits for the order, and returns how long the last phase lasts at least.
+    /// Waits until the faults are over, and returns the least time for which the last phase must run.
     pub(crate) async fn last_phase(&self) -> Duration {
         self.has_come.cancelled().await;
         self.order().map_or(Duration::ZERO, |order| order.last_phase)
@@ -60,22 +62,28 @@ impl LoadEnd {
 }
 
 impl Profile {
-    /// Whether a fault takes as long as several servers need, one after the other.
+    /// Whether the profile has a rolling restart or an upgrade, which lasts as long as the servers need, one after the
+    /// other.
     pub fn has_rolling_fault(&self) -> bool {
         self.faults.iter().any(ScheduledFault::is_rolling)
     }
 
-    /// Makes the load go on until the runner orders its end. Returns how long the last phase must last in any case,
-    /// which the runner puts into that order. A trace and simulated users cannot go on, and end as planned.
+    /// Lengthens the load by `EXTENSION_MAX`, so that it can go on until the runner orders its end. Either the last
+    /// phase gets longer, or a phase is added after it.
+    ///
+    /// Returns the least time for which the last phase must run, which the runner puts into its `EndOrder`: the planned
+    /// length of a lengthened phase, or zero for an added one. A replayed trace and simulated users cannot go on. The
+    /// profile then stays as it is, and the result is `CANNOT_BE_EXTENDED`.
     pub fn extend_load(&mut self) -> Duration {
         if !self.users.is_empty() {
             return CANNOT_BE_EXTENDED;
         }
         let Some(last) = self.phases.last_mut() else { return CANNOT_BE_EXTENDED };
         let last_rate = match &last.rate {
-            // Poisson arrivals are drawn in advance, and so many would fill the memory.
+            // Poisson arrivals are drawn in advance, and would fill the memory. So an added phase goes on with even
+            // gaps.
             Some(RateShape::Constant(rate)) if last.arrivals == Arrivals::Poisson => Some(*rate),
-            // The last phase itself goes on.
+            // A closed phase, or one with a constant rate and even gaps, can simply last longer.
             None | Some(RateShape::Constant(_)) => {
                 let planned = last.duration.0;
                 last.duration = Span(planned + EXTENSION_MAX);
@@ -97,6 +105,7 @@ impl Profile {
             drain_first: false,
             ..last.clone()
         };
+        // Phase names must be unique, and the user has taken this one.
         if self.phases.iter().any(|phase| phase.name == extension.name) {
             return CANNOT_BE_EXTENDED;
         }

@@ -68,7 +68,7 @@ impl FaultKind {
         }
     }
 
-    /// The kind that a trial records.
+    /// Converts the kind to the form that a trial's record stores, which has no parameters.
     pub fn recorded(self) -> queuebench_model::FaultKind {
         use queuebench_model::FaultKind as Recorded;
         match self {
@@ -172,6 +172,7 @@ impl<'de> Deserialize<'de> for FaultTarget {
         let targets: Vec<Self> = brokers.map(Self::Server).chain(Self::MEMBERS).collect();
 
         let word = String::deserialize(deserializer)?;
+        // `canonical` resolves other spellings of a server's name, such as `PG` for `postgres`.
         let name = queuebench_queue::names::canonical(word.strip_prefix("cluster-").unwrap_or(&word));
         if let Some(target) = targets.iter().find(|target| target.name() == name) {
             return Ok(*target);

@@ -39,6 +39,7 @@ impl Profile {
                 }
             }
         }
+        // A load on a service has an outline of its messages. Any other load has payloads.
         let longest = match self.message_outline()? {
             Some(messages) => {
                 if let Some(warning) = &messages.warning {
@@ -62,10 +63,10 @@ impl Profile {
         Ok(longest)
     }
 
-    /// The bytes that a server must accept for the longest message. It leaves out a file that cannot be read, which
-    /// [`check_files`](Self::check_files) reports.
+    /// Returns the size in bytes that a server must accept for the load's longest message. If a file cannot be read,
+    /// only the workload's stated size counts; [`check_files`](Self::check_files) reports that error.
     pub fn longest_message(&self) -> usize {
-        // A trace that was shared is not loaded again for this.
+        // `share_trace` has noted the longest size, so that the trace need not be loaded again here.
         let in_files = self.source.longest.or_else(|| self.check_files().ok()).unwrap_or(Size(0));
         let stated = self.workload.payload().size().unwrap_or(Size(0));
         let body_bytes = usize::try_from(in_files.max(stated).0).unwrap_or_default();
@@ -74,7 +75,8 @@ impl Profile {
         body_bytes + header_bytes
     }
 
-    /// The profile's trace, if it has one. The first read is cached.
+    /// Returns the profile's recorded trace, or `None` if it has none. The first read is cached for all clones of the
+    /// profile. Reports progress and warnings to `say`.
     pub(crate) fn read_trace(
         &self,
         say: &mut dyn FnMut(&str),
@@ -119,6 +121,7 @@ impl Profile {
                 format!("cannot be written: {error}"),
             ));
         }
+        // The longest message is noted while the trace is still cached, for `longest_message`.
         self.source.longest = self.check_files().ok();
         self.source.trace = Arc::default();
         if let Some(trace) = &mut self.workload.trace {
@@ -170,7 +173,8 @@ impl Profile {
     }
 }
 
-/// A note for the user if the phase ends before its trace does. The rush may be in the part that nobody sends.
+/// Returns a note for the user if `phase` replays the trace but ends before its last record, since the busiest part of
+/// the trace may then never be sent. Returns `None` otherwise.
 fn note_on_unsent_records(phase: &Phase, trace: &Recording) -> Option<String> {
     let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
     let sent = trace.due_before(clock::nanos(phase.duration.0), pace.speed);

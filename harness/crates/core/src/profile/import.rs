@@ -27,7 +27,8 @@ pub(super) fn import(text: &str, path: &str) -> Option<Result<Import, ProfileErr
     }
 }
 
-/// A profile without phases. It has one trial, because the other tools run a load once; `--trials` asks for more.
+/// Builds a profile to which the importer adds the phases. It has one trial, because the other tools run a load once;
+/// `--trials` asks for more.
 pub(super) fn profile(name: &str, description: String, workload: Workload) -> Profile {
     Profile {
         name: slug(name, 60),
@@ -86,7 +87,8 @@ pub(super) fn stem(path: &str) -> String {
     Path::new(path).file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Turns `1 topic / 16 partitions` into `1-topic-16-partitions`, because names appear in folder names and gates.
+/// Turns `1 topic / 16 partitions` into `1-topic-16-partitions`, because names appear in folder names and gates. The
+/// result has at most `most` characters.
 pub(super) fn slug(name: &str, most: usize) -> String {
     let words: Vec<&str> =
         name.split(|c| c == '-' || !validate::is_name_char(c)).filter(|word| !word.is_empty()).collect();

@@ -60,13 +60,14 @@ const WITHOUT_EFFECT: [&str; 36] = [
 /// The message size, as in the built-in profiles.
 const MESSAGE: Size = Size(256);
 
-/// Reads the options in the file `path`.
+/// Imports the k6 options in `text`, which was read from the file `path`.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::from_json(text, path)?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
+/// Builds and validates the profile for k6's top-level `options`. The profile is named after the file at `path`.
 fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     if options.has("root_group") || options.has("results") {
         let key = if options.has("results") { "results" } else { "root_group" };
@@ -93,6 +94,7 @@ fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileErro
     let Some(scenarios) = options.table("scenarios")? else {
         return Ok(vec![Scenario::from_shortcuts(options)?]);
     };
+    // The first shortcut, `vus`, is skipped here because it only causes the remark below.
     if let Some(shortcut) = SHORTCUTS.into_iter().skip(1).find(|key| options.has(key)) {
         return Err(options.about(shortcut, "cannot be combined with `scenarios`; set it in a scenario"));
     }
@@ -108,7 +110,8 @@ fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileErro
     names.into_iter().map(|name| Scenario::read(&scenarios, name)).collect()
 }
 
-/// Sorts scenarios by start and rejects overlaps, because phases run one after another.
+/// Sorts the scenarios by their start and rejects overlaps, because phases run one after another. A gap between two
+/// scenarios becomes an idle phase, or is left out with a remark.
 fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
     scenarios.sort_by_key(|scenario| scenario.start);
     let mut end = Duration::ZERO;
@@ -136,11 +139,12 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
     Ok(scenarios)
 }
 
-/// Reports a broken profile rule at the scenario that caused it.
+/// Converts a broken rule of the imported profile to an error about the k6 key that caused it.
 fn explain_problem(problem: &Problem, scenarios: &[Scenario<'_>], options: &Mapping<'_>) -> ProfileError {
     let message = &problem.message;
     let mut phases =
         scenarios.iter().flat_map(|scenario| scenario.phases.iter().map(move |phase| (scenario, phase)));
+    // A path like `phase[2].rate` leads to one phase, and so to the scenario that made it.
     if let [Step::Key(_), Step::Index(index), Step::Key(key)] = &problem.path[..]
         && let Some((scenario, phase)) = phases.nth(*index)
     {

@@ -92,9 +92,11 @@ impl Draft {
         Self { body, ..Self::default() }
     }
 
-    /// `common` replaces its key, and its headers of the same names.
+    /// Builds the message to send, with its placeholders filled from `values`. `common` has the key and headers that
+    /// the profile gives every message. They replace this draft's own key, and its headers of the same names.
     fn fill(&self, common: &Self, values: &mut Values) -> Message {
         let body = self.body.fill(values);
+        // A key or header like `{{body.customer}}` takes its value from the filled body, which must be parsed for that.
         if common.key_and_headers().any(Template::has_field) {
             values.read_body(&body);
         }
@@ -111,11 +113,13 @@ impl Draft {
         self.headers.iter().map(|(_, value)| value).chain(&self.key)
     }
 
-    /// A placeholder of `common` for a field that its body lacks.
+    /// Returns the first `{{body.FIELD}}` in the key or headers of `common` for which this draft's body has no value,
+    /// or `None` if all can be filled.
     fn unfilled_field(&self, common: &Self) -> Option<String> {
         if !common.key_and_headers().any(Template::has_field) {
             return None;
         }
+        // Any id will do: the body is filled only so that it can be parsed as JSON.
         let mut values = Values::new(first_id(0));
         let body = self.body.fill(&mut values);
         values.read_body(&body);
@@ -126,6 +130,7 @@ impl Draft {
         self.headers.iter().any(|(own, _)| own == name)
     }
 
+    /// Whether the body, the key or a header has `{{id}}` or `{{uuid}}`.
     fn has_id(&self) -> bool {
         self.key_and_headers().chain([&self.body]).any(Template::has_id)
     }
@@ -152,7 +157,7 @@ pub struct MessageSet {
 }
 
 impl MessageSource {
-    /// What is wrong with the key or a header.
+    /// Describes what is wrong with the key or a header, or returns `None` if all are valid.
     pub(super) fn problem(&self) -> Option<String> {
         if self.headers.contains_key("") {
             return Some("has a header without a name".to_owned());
@@ -160,6 +165,7 @@ impl MessageSource {
         self.common().err().map(|unknown| unknown.to_string())
     }
 
+    /// Parses the key and headers that every message gets, into a draft without a body.
     fn common(&self) -> Result<Draft, template::UnknownPlaceholder> {
         let mut common =
             Draft { key: self.key.clone().map(Template::parse_with_fields).transpose()?, ..Draft::default() };
@@ -169,7 +175,7 @@ impl MessageSource {
         Ok(common)
     }
 
-    /// The same with `mask` in place of each header's value that is a credential.
+    /// Returns a copy with `mask` in place of the value of each header that is a credential.
     #[must_use]
     pub fn masked(&self, mask: &str) -> Self {
         let mut masked = self.clone();
@@ -184,6 +190,8 @@ impl MessageSource {
         masked
     }
 
+    /// Reads all messages from the file or folder.
+    ///
     /// # Errors
     /// Names the file that cannot be read, and the line where that is known.
     pub(crate) fn read(&self) -> Result<MessageSet, ProfileError> {
@@ -200,7 +208,8 @@ impl MessageSource {
 }
 
 impl MessageSet {
-    /// Message `number` of the load, from 0.
+    /// Builds the load's message `number`, counted from 0, with its placeholders filled from `values`. After the last
+    /// message of the file, the first comes again.
     pub(crate) fn message(&self, number: u64, values: &mut Values) -> Message {
         let index = usize::try_from(number % self.drafts.len() as u64).unwrap_or_default();
         self.drafts.get(index).fill(&self.outline.common, values)
@@ -216,7 +225,7 @@ impl MessageSet {
     }
 }
 
-/// The `{{id}}` of a trial's first message. The others count up from it.
+/// Returns the `{{id}}` of a trial's first message. The ids of the later messages count up from it.
 ///
 /// All have 16 digits, and are exact as numbers of JavaScript. Two trials of a million messages each share an id with a
 /// chance of one in three billion.
@@ -226,14 +235,17 @@ pub(crate) fn first_id(trial_id: u64) -> u64 {
 }
 
 impl Profile {
-    /// Reads the messages of `source`, which is the profile's own. It keeps their outline, for all copies of the profile.
+    /// Reads the messages of `source`, which must be this profile's `workload.message`. Also caches their outline for
+    /// all clones of the profile, so that `message_outline` need not read the file again.
     pub(crate) fn read_messages(&self, source: &MessageSource) -> Result<MessageSet, ProfileError> {
         let messages = source.read()?;
+        // If an outline is cached already, that one stays.
         let _ = self.source.messages.set((source.clone(), Arc::clone(&messages.outline)));
         Ok(messages)
     }
 
-    /// What a check needs to know of `workload.message`. Only the first call reads the file.
+    /// Returns the summary of `workload.message` that the checks before a run need, or `None` if the load is not for a
+    /// service. Only the first call reads the file.
     ///
     /// # Errors
     /// As [`MessageSource::read`].
@@ -245,16 +257,22 @@ impl Profile {
         }
     }
 
-    /// Shares the outline of a profile that it was made from, if both have the same messages.
+    /// Shares the cached outline of messages with `earlier`, from which this profile was derived, if both name the same
+    /// messages. The file is then read only once.
     pub fn share_outline_of(&mut self, earlier: &Self) {
         if self.workload.message == earlier.workload.message {
             self.source.messages = Arc::clone(&earlier.source.messages);
         }
     }
 
-    /// Why the destination would drop messages of this load, if it takes the header `id_header` for their id. Each trial
-    /// begins with the first message again, and `has_more_trials` says that a curve, a search or a hold follows.
+    /// Checks the load against a destination that drops each message whose header `id_header` repeats an earlier value.
+    /// Returns the text of an error if the load may repeat one. Returns `None` if it cannot, or the messages cannot be
+    /// read.
+    ///
+    /// Each trial begins with the file's first message again, so a second trial repeats values too. `has_more_trials`
+    /// says that further trials follow the profile's own, as in a search for the highest rate or a soak test.
     pub fn repeated_id(&self, id_header: &str, has_more_trials: bool) -> Option<String> {
+        // `distinct` is the number of messages that go out before one repeats a value.
         let (name, distinct) = self.message_outline().ok()??.repeating_header(id_header)?;
         let is_one_trial = self.trials == 1 && !has_more_trials && self.warm_up_limit().is_zero();
         let planned: Option<f64> = self.phases.iter().map(|phase| self.planned_messages(phase)).sum();
@@ -272,7 +290,7 @@ impl Profile {
         self.workload.message = self.workload.message.as_ref().map(|message| message.masked(mask));
     }
 
-    /// Makes it a profile for services.
+    /// Turns the profile into a load on a service, which sends `message` in place of a generated payload.
     pub fn set_message(&mut self, message: MessageSource) {
         self.workload.message = Some(message);
         self.workload.payload = None;
@@ -281,7 +299,9 @@ impl Profile {
         self.take_defaults_of_services();
     }
 
-    /// Each message makes a service act, and goes out as it was given. So only the user's own file adds trials or keys.
+    /// Sets the defaults of a load on a service: one trial, since the service acts on every message, and no generated
+    /// keys, since messages go out as they were given. What a user's own profile file sets stays, and so do a trace's
+    /// keys.
     pub(super) fn take_defaults_of_services(&mut self) {
         let is_built_in = self.source.is_built_in();
         if is_built_in || !self.source.has_at_top("trials") {

@@ -46,13 +46,14 @@ const FORK_KEYS: [&str; 5] = [
 /// OMB's distributors cycle through a pool of this many keys.
 const KEY_COUNT: u32 = 10_000;
 
-/// Reads the workload in the file `path` and locates its payload file.
+/// Imports the OMB workload in `text`, which was read from the file `path`, and locates its payload file.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::from_yaml(text, path)?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
+/// Builds and validates the profile for the workload's top-level `table`.
 fn profile(table: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     if table.has("driverClass") {
         let message = "belongs to a driver file; give the workload file, and set the server with --at or [subjects] \
@@ -82,13 +83,14 @@ struct Differences<'t> {
 }
 
 impl Differences<'_> {
-    /// The user hears of it at once, and the profile keeps it for the report.
+    /// Notes that the setting `key` could not be kept: as a remark that the user sees at once, and in the list for the
+    /// report.
     fn note(&mut self, key: &str, message: &str) {
         self.table.remark(key, message);
         self.all.push(format!("`{key}` {message}"));
     }
 
-    /// The count of `key`, or the `most` that a run can have.
+    /// Limits `count`, the value of `key`, to the `most` that a run can have. Notes a difference if that lowers it.
     fn at_most(&mut self, key: &str, count: u32, most: u32) -> u32 {
         if count > most {
             self.note(key, &format!("is {count}, and runs as {most}"));
@@ -97,6 +99,8 @@ impl Differences<'_> {
     }
 }
 
+/// Converts OMB's topics, clients, keys and payload to a `[workload]`. Counts above our limits are lowered, and each
+/// such change is noted in `differences`.
 fn workload(
     table: &Mapping<'_>,
     path: &str,
@@ -122,7 +126,7 @@ fn workload(
     }
     let consumers = count(table, "consumerPerSubscription")?;
     let groups = if consumers == 0 { 0 } else { count(table, "subscriptionsPerTopic")? };
-    // The clients that remain share the whole rate.
+    // Lowering these counts does not lower the load, since the remaining clients share the whole rate.
     let groups = differences.at_most("subscriptionsPerTopic", groups, validate::MAX_GROUPS);
     let topics = differences.at_most("topics", topics, validate::MAX_CLIENTS / groups.max(1));
     let for_topic = validate::MAX_CLIENTS / topics.max(1);
@@ -157,12 +161,12 @@ fn workload(
     })
 }
 
-/// As in OMB, a missing count is zero.
+/// Reads a count. As in OMB, a missing one is zero.
 fn count(table: &Mapping<'_>, key: &str) -> Result<u32, ProfileError> {
     Ok(table.number(key)?.unwrap_or(0))
 }
 
-/// The profile's validation refuses a count that was too large for it.
+/// Converts a count to `u16`. One that is too large becomes the maximum, which the profile's validation then refuses.
 fn narrow(count: u32) -> u16 {
     u16::try_from(count).unwrap_or(u16::MAX)
 }

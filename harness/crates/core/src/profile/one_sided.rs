@@ -4,14 +4,15 @@ use super::validate::Rules;
 use super::{Consumers, FaultKind, Phase, Profile, RateShape, Workload};
 
 impl Workload {
-    /// The groups that read each topic. In a load that only publishes, one does so after the load.
+    /// Returns how many consumer groups read each topic. A load that only publishes has one too, which reads after the
+    /// load.
     pub fn reading_groups(&self) -> u16 {
         self.groups.max(1)
     }
 }
 
 impl Phase {
-    /// Whether its rate is zero.
+    /// Whether the phase has a constant rate of zero, so that it sends nothing.
     pub fn only_consumes(&self) -> bool {
         matches!(self.rate, Some(RateShape::Constant(rate)) if rate.get() == 0.0)
     }
@@ -23,8 +24,8 @@ impl Profile {
         self.workload.groups > 0 && phase.consumers == Consumers::Running
     }
 
-    /// The profile as a trial runs it. A load that only publishes gets one group, which subscribes when the load is over.
-    /// Without it, nobody would know whether the server has kept what it acknowledged.
+    /// Returns the profile as a trial runs it. A load that only publishes gets one consumer group, which subscribes
+    /// when the load is over. Without that group, nobody would know whether the server has kept what it acknowledged.
     #[must_use]
     pub fn with_final_reader(mut self) -> Self {
         if self.workload.groups == 0 {

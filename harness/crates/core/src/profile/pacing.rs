@@ -23,18 +23,20 @@ struct Slack {
 }
 
 impl Profile {
-    /// How long a message of an open phase may wait after its due time, so that one wake-up sends several. The wait
-    /// counts in its latency. The default depends on what a wake-up costs on this machine, and the first call measures that.
+    /// Returns how long a message of an open phase may wait after its due time, so that one wake-up sends several. The
+    /// wait counts in its latency. The default depends on what a wake-up costs on this machine, which the first call
+    /// measures.
     pub fn pacing_slack(&self) -> Duration {
         self.slack().wait
     }
 
-    /// The slack that the profile gives, or else the default for this machine.
+    /// Returns the slack that the profile sets, or else the default for this machine.
     fn slack(&self) -> Slack {
         if let Some(Span(wait)) = self.pacing_slack {
             return Slack { wait, above: self.pacing_slack_above };
         }
         if self.pacing == Pacing::Spin {
+            // A pacer that spins never sleeps, so it has no wake-ups to save.
             return Slack { wait: Duration::ZERO, above: None };
         }
         let per_s = groups_pay_above_per_s(clock::wake_up_cost());
@@ -45,7 +47,8 @@ impl Profile {
         }
     }
 
-    /// How its open phases are paced in this process.
+    /// Describes how this process paces open phases: whether it spins, its slack, and the rate above which the slack
+    /// applies.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -57,14 +60,16 @@ impl Profile {
         PacingFacts::new(self.pacing == Pacing::Spin, slack.wait, above_per_s)
     }
 
-    /// Replaces the default by its value in this process. Each shard would otherwise measure it anew.
+    /// Writes the slack that this process would use into the profile. Each shard would otherwise measure a default of
+    /// its own.
     pub fn fix_pacing_slack(&mut self) {
         let slack = self.slack();
         self.pacing_slack = Some(Span(slack.wait));
         self.pacing_slack_above = slack.above;
     }
 
-    /// Replaces the default by the slack of an earlier run, unless only one of the two spins.
+    /// Adopts the slack of an `earlier` run, so that both runs pace alike. Does nothing if the profile sets its own
+    /// slack, if only one of the two runs spins, or if the earlier slack is more than a profile allows.
     pub fn take_pacing_slack(&mut self, earlier: PacingFacts) {
         let is_default = self.pacing_slack.is_none() && self.pacing_slack_above.is_none();
         let paces_alike = earlier.spins() == (self.pacing == Pacing::Spin);
@@ -87,7 +92,10 @@ impl Profile {
     }
 }
 
-/// Groups pay from about the rate at which our wake-ups alone take a tenth of a core, since each also wakes the server and a
+/// Returns the rate, in messages per second, above which it pays to send several messages for each wake-up of the
+/// pacer. `wake_up` is the cost of one wake-up on this machine.
+///
+/// That is about the rate at which our wake-ups alone take a tenth of a core, since each also wakes the server and a
 /// consumer. The steps are wide, so that one machine gets the same slack in every run.
 fn groups_pay_above_per_s(wake_up: Duration) -> u32 {
     match wake_up.as_micros() {

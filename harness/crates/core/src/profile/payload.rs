@@ -66,8 +66,10 @@ impl Payload {
         }
     }
 
-    /// The payload to make bodies from. A body is the stated size minus the envelope. With the stamp in a header there is
-    /// no envelope in front of it, so the size grows by as much.
+    /// Returns the payload from which the plan makes its bodies, given where the `stamp` travels.
+    ///
+    /// The plan always subtracts the envelope's length from the stated size. With the stamp in a header, no envelope
+    /// precedes the body, so this adds that length first, and the body gets the full stated size.
     pub(crate) fn for_stamp(&self, stamp: envelope::Stamp) -> Self {
         let mut payload = self.clone();
         let size = match &mut payload {
@@ -100,7 +102,8 @@ impl Payload {
         Ok(Size((body_bytes + envelope::LEN) as u64))
     }
 
-    /// The content of the payload file, if there is one, fitted to the message size.
+    /// Reads the payload's file as a body, cut or repeated to the stated size. Returns `None` for a payload that is no
+    /// file.
     ///
     /// # Errors
     /// When it cannot be read or is too long for a message.
@@ -113,7 +116,7 @@ impl Payload {
     }
 }
 
-/// Reads a file as the body of a message of `size`, or of its own size.
+/// Reads a file as the body of a message of `size`. With `None`, the whole file is the body.
 fn read_body(path: &Path, size: Option<Size>) -> Result<Bytes, String> {
     // Read no more than one message's worth: a device or a pipe may have no end.
     let most = size.unwrap_or(Size(MAX_PAYLOAD_BYTES));
@@ -132,7 +135,8 @@ fn read_body(path: &Path, size: Option<Size>) -> Result<Bytes, String> {
     Ok(fitted(&content, size).into_owned().into())
 }
 
-/// Cuts or repeats `content` to fill a message of `size`. Empty content stays empty.
+/// Cuts or repeats `content` to the length of the body in a message of `size`, which includes the envelope. Returns the
+/// content unchanged if `size` is `None` or the content is empty.
 pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
     let Some(size) = size else { return content.into() };
     let length = usize::try_from(size.0).unwrap_or(usize::MAX).saturating_sub(envelope::LEN);

@@ -73,7 +73,8 @@ struct RateTable {
 }
 
 impl RateTable {
-    /// `None` if the table mixes forms or lacks a key that its form requires.
+    /// Converts the table to the form of rate that its keys describe. Returns `None` if the table mixes forms, or lacks
+    /// a key that its form requires.
     fn into_shape(self) -> Option<RateShape> {
         let Self { from, to, steps, base, peak, at, lasts, trace, speed, repeat } = self;
         let is_ramp = from.is_some() || to.is_some();

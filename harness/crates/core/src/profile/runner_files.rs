@@ -19,7 +19,8 @@ const COPIES_VARIABLE: &str = "QUEUEBENCH_RUNNER_COPIES";
 const CURRENT_VARIABLE: &str = "QUEUEBENCH_RUNNER_FOLDER";
 
 impl RunnerFiles {
-    /// `None` unless this process works for a runner.
+    /// Returns where the runner's files were copied to, as the environment says. Returns `None` unless `--on` started
+    /// this process from another machine.
     pub fn of_process() -> Option<&'static Self> {
         static FILES: LazyLock<Option<RunnerFiles>> = LazyLock::new(|| {
             let copies = std::env::var_os(COPIES_VARIABLE)?;
@@ -29,12 +30,12 @@ impl RunnerFiles {
         FILES.as_ref()
     }
 
-    /// The environment of a process that is to read these copies.
+    /// Returns the environment variables that let a child process find these copies.
     pub fn variables(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
         [(COPIES_VARIABLE, &self.copies), (CURRENT_VARIABLE, &self.current)].into_iter()
     }
 
-    /// Where the copy of a file lies. No path leads out of `copies`.
+    /// Returns where the copy of the runner's file `path` would lie. Even a path with `..` cannot lead out of `copies`.
     pub fn copy_of(&self, path: &Path) -> PathBuf {
         let mut below = PathBuf::new();
         for part in self.current.join(path).components() {
@@ -47,7 +48,8 @@ impl RunnerFiles {
         self.copies.join(below)
     }
 
-    /// Where this process reads a file that a flag or a profile names.
+    /// Returns the path from which this process reads a file that a flag or a profile names: the copy that the runner
+    /// sent if there is one, or else `path` itself.
     pub fn locate(path: &Path) -> PathBuf {
         let Some(files) = Self::of_process() else { return path.to_owned() };
         let copy = files.copy_of(path);

@@ -14,7 +14,7 @@ pub enum ProfileSection {
 }
 
 impl ProfileSection {
-    /// Whether its parser takes this key.
+    /// Whether this table of a profile accepts `key`.
     pub fn has_key(self, key: &str) -> bool {
         let keys = match self {
             Self::Top => fields::names::<Profile>(),

@@ -16,19 +16,20 @@ use super::{Model, Profile};
 pub const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 
 impl Profile {
-    /// Makes each phase a separate measurement.
+    /// Makes each phase a separate measurement: every phase but the first waits until the backlog before it is gone.
     pub fn drain_before_each_phase(&mut self) {
         for (index, phase) in self.phases.iter_mut().enumerate() {
             phase.drain_first = index > 0;
         }
     }
 
-    /// When the phase at `index` begins, if the load never waits.
+    /// Returns when the phase at `index` begins, counted from the start of the load, if the load never waits between
+    /// phases.
     pub(crate) fn planned_start(&self, index: usize) -> Duration {
         self.phases[..index].iter().map(|phase| phase.duration.0).sum()
     }
 
-    /// The indices of the phases of each segment, in time order.
+    /// Groups the phases into segments, and returns the range of phase indices of each, in time order.
     pub fn segments(&self) -> Vec<Range<usize>> {
         let mut segments: Vec<Range<usize>> = Vec::new();
         for index in 0..self.phases.len() {
@@ -47,6 +48,7 @@ impl Profile {
             kinds.push(PhaseKind {
                 is_open: phase.model == Model::Open,
                 is_measured: phase.measured,
+                // `stop_when_behind` judges how late each phase finishes, so it must wait after each.
                 drains_first: phase.drain_first || self.stop_when_behind,
             });
         }

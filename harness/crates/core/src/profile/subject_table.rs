@@ -13,9 +13,10 @@ pub(crate) const DIRECTORY: &str = "directory";
 pub(crate) const SERVER_SETTINGS: &str = "server_settings";
 pub(crate) const SERVER_FILE: &str = "server_file";
 
-/// Makes the directory of a subject that is a program relative to `base`.
+/// If the subject is a user's program, puts `base` in front of its relative `directory`, which defaults to `.`.
 pub(super) fn resolve_directory(name: &str, subject: &mut Table, base: &Path) {
     let backend = subject.get("backend").and_then(Value::as_str).unwrap_or(name);
+    // A user may have added a backend of their own named `program`, whose settings are not ours to change.
     if backend.eq_ignore_ascii_case(PROGRAM)
         && !added_backends::has(PROGRAM)
         && let Value::String(directory) = subject.entry(DIRECTORY).or_insert(".".into())
@@ -24,7 +25,7 @@ pub(super) fn resolve_directory(name: &str, subject: &mut Table, base: &Path) {
     }
 }
 
-/// Makes a subject's `server_file` relative to `base`.
+/// Puts `base` in front of the relative `server_file` of a subject, and of each of its children.
 pub(crate) fn resolve_server_file(subject: &mut Table, base: &Path) {
     if let Some(Value::String(path)) = subject.get_mut(SERVER_FILE)
         && !path.is_empty()
@@ -41,7 +42,7 @@ pub(crate) fn resolve_server_file(subject: &mut Table, base: &Path) {
     }
 }
 
-/// A table of `server_settings`, with dots between the parts of a key.
+/// Flattens a table of `server_settings` to texts under dotted keys, like `num.io.threads`. Fails at a list or a date.
 pub(super) fn flat_settings(table: &Table) -> Result<BTreeMap<String, String>, String> {
     let mut settings = BTreeMap::new();
     flatten("", table, &mut settings)?;

@@ -12,7 +12,8 @@ use super::RunnerFiles;
 const PROFILE_BYTES_MAX: u64 = 16 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Opens a file that is too large to hold twice, such as a trace.
+/// Opens a text file to be decoded as it is read, for a file like a trace that is too large to hold in memory twice.
+/// Reading fails beyond `bytes_max` bytes.
 pub(super) fn open(path: &Path, bytes_max: u64) -> io::Result<Box<dyn BufRead>> {
     let file = File::open(RunnerFiles::locate(path))?;
     Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, text::decoding(file, bytes_max))))

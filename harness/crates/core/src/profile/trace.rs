@@ -91,6 +91,7 @@ impl TryFrom<Written> for TraceSource {
     }
 }
 
+/// Parses the key `separator`, which must be one ASCII character, and goes only with the format `csv`.
 fn parse_separator(text: &str, format: TraceFormat) -> Result<char, String> {
     if format != TraceFormat::Csv {
         return Err("only a trace of the `format` csv has a `separator`".to_owned());
@@ -169,7 +170,7 @@ impl TraceSource {
         })
     }
 
-    /// Whether the key's field is all that the trace lacks.
+    /// Whether the trace's first record cannot be read as it is, but can once no key field is asked for.
     pub(super) fn lacks_key(&self) -> bool {
         !recording::begins_well(self) && recording::begins_well(&Self { key: None, ..self.clone() })
     }

@@ -84,6 +84,7 @@ pub(super) fn check(profile: &Profile, rules: &mut Rules) {
     }
 }
 
+/// Checks the kind of user at `index`: its name, weight, think time and payload.
 fn check_user(profile: &Profile, index: usize, rules: &mut Rules) {
     let user = &profile.users[index];
     let number = index.to_string();

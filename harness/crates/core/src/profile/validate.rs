@@ -38,14 +38,16 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// States a rule for the key at `path`. `message` continues a sentence that begins with that key.
+    /// Notes that the key at `path` is wrong, unless the rule `holds`. `message` continues a sentence that begins with
+    /// the key.
     pub(super) fn require(&mut self, holds: bool, path: &[&str], message: &str) {
         if !holds {
             self.refuse(path, message);
         }
     }
 
-    /// Notes that the key at `path` is wrong. A number in the path is an index into a list.
+    /// Notes that the key at `path` is wrong, unless an earlier problem is noted. A number in the path is an index into
+    /// a list.
     pub(super) fn refuse(&mut self, path: &[&str], message: &str) {
         if self.first_broken.is_some() {
             return;
@@ -61,7 +63,7 @@ impl Rules {
     }
 }
 
-/// The first rule that the profile breaks, roughly in the order of its file.
+/// Checks all rules, roughly in the order of a profile's file. Returns the first that is broken, or `None` if none is.
 pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     let mut rules = Rules::default();
     check_top_level(profile, &mut rules);
@@ -392,7 +394,7 @@ fn is_name(name: &str, most_chars: usize) -> bool {
     (1..=most_chars).contains(&name.chars().count()) && name.chars().all(is_name_char)
 }
 
-/// What is wrong with the payload of the workload or of a phase.
+/// Describes what is wrong with the payload of the workload or of a phase, or returns `None` if it is valid.
 fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
     let has_trace = profile.workload.trace.is_some();
     if let Payload::Trace { path, .. } = payload {
@@ -427,7 +429,7 @@ fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
     None
 }
 
-/// What is wrong with the rate of a phase, if it has one.
+/// Describes what is wrong with the rate of a phase. Returns `None` if the rate is valid, or the phase has none.
 fn rate_problem(phase: &Phase, has_trace: bool) -> Option<String> {
     let seconds = phase.duration.0.as_secs_f64();
     let peak_per_s = match phase.rate.as_ref()? {

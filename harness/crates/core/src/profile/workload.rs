@@ -54,7 +54,7 @@ pub struct Workload {
 static ENVELOPE_ONLY: Payload = Payload::Fixed { size: Size(envelope::LEN as u64) };
 
 impl Workload {
-    /// A workload that has only the key `payload`.
+    /// Builds a workload with this `payload` and the defaults of all other keys.
     pub(super) fn with_payload(payload: Payload) -> Self {
         Self {
             payload: Some(payload),
@@ -83,13 +83,17 @@ impl Workload {
         }
     }
 
-    /// The payload that the plan makes its bodies from. With a `message`, that is the envelope alone.
+    /// Returns the payload that the plan makes its bodies from. A load on a service has a `message` in place of a
+    /// payload. Its plan sends a bare envelope, which the service's client replaces with the user's message.
     pub fn payload(&self) -> &Payload {
         self.payload.as_ref().unwrap_or(&ENVELOPE_ONLY)
     }
 
-    /// Expands a payload's trace path into `trace`, with the format from the extension and the default field names. If
-    /// the profile sets no `keys`, messages use the trace's keys.
+    /// Expands the shorthand `payload = { kind = "trace", path = … }` into the table `trace`, with the format from the
+    /// file's extension and the default field names.
+    ///
+    /// `sets_keys` says whether the profile's text has `workload.keys`. If it does not, messages take the keys of a
+    /// trace that has some.
     pub(super) fn adopt_trace(&mut self, sets_keys: bool) {
         let reads_keys = !sets_keys || self.keys == Keys::Trace;
         if self.trace.is_none()

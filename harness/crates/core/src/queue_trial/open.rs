@@ -25,7 +25,7 @@ const CLEANUP_DEADLINE: Duration = Duration::from_secs(5);
 /// Opened queues, in the order of their topics' numbers.
 pub(super) type Topics = Vec<Arc<dyn Topic>>;
 
-/// Opens one queue for each number of a topic. If one cannot be opened, the others are closed and removed again.
+/// Opens one queue for each topic number in a range. If one cannot be opened, the others are closed and removed again.
 pub(super) struct Opening<'a> {
     topics: Range<u16>,
     /// Runs the queues' connections.
@@ -38,20 +38,23 @@ impl<'a> Opening<'a> {
         Self { topics, runtime, after_each: Box::new(|| Ok(())) }
     }
 
-    /// Calls `report` whenever a queue is open. Its error ends the opening as that of a queue does.
+    /// Sets a function that is called each time a queue has opened. If `report` fails, the opening ends and cleans up
+    /// as if a queue had failed to open.
     pub(super) fn after_each(self, report: impl FnMut() -> Result<(), QueueError> + 'a) -> Self {
         Self { after_each: Box::new(report), ..self }
     }
 
+    /// Opens the queues of the null subject, which stores nothing.
     pub(super) fn open_null(self) -> Result<Topics, QueueError> {
         self.open_all(Abilities::default(), |_topic| future::ok(Null::default()))
     }
 
+    /// Opens the pipeline, wrapped as a queue.
     pub(super) fn open_pipeline(self, config: &PipelineConfig) -> Result<Topics, QueueError> {
         self.open_all(Abilities::default(), |_topic| future::ready(Pipeline::open(config.clone())))
     }
 
-    /// Opens the queues of a built-in backend.
+    /// Opens the queues of a built-in backend, or of a composite, which combines several backends as its children.
     pub(super) fn open_queue(self, config: &QueueConfig) -> Result<Topics, QueueError> {
         if !matches!(config, QueueConfig::Composite(_)) {
             // This calls `Visit::visit` below with the type of the backend's client.
@@ -59,12 +62,14 @@ impl<'a> Opening<'a> {
         }
         self.open_all(config.abilities(), |topic| {
             let mut config = config.clone();
+            // `among` gives this topic's queue a name of its own.
             config.among(topic);
             async move { config.open().await }
         })
     }
 
-    /// Calls `open_one` with the number of each topic.
+    /// Opens a queue for each topic by calling `open_one` with its number, and blocks until all are open. If one fails,
+    /// this closes and removes the others and returns the first error. `abilities` says what each of the queues can do.
     fn open_all<Q: Queue, F: Future<Output = Result<Q, QueueError>>>(
         mut self,
         abilities: Abilities,
@@ -75,13 +80,15 @@ impl<'a> Opening<'a> {
         let first = rest.next();
         let mut queues = Vec::new();
         let outcome = block_on(runtime, async {
-            // The first goes alone. It may create what all share, and a wrong setting is refused only once.
+            // The first queue is opened alone. It may create what all queues share, and a wrong setting then fails only
+            // once.
             if let Some(first) = first {
                 queues.push(Arc::new(open_one(first).await?));
                 (self.after_each)()?;
             }
             self.open_side_by_side(rest, &open_one, &mut queues).await
         });
+        // `erase_with` hides each queue's type behind the trait `Topic`.
         let topics = erase_with(&queues, abilities);
         if let Err(error) = outcome {
             discard(&topics, runtime);
@@ -90,8 +97,8 @@ impl<'a> Opening<'a> {
         Ok(topics)
     }
 
-    /// Opens several topics at a time, and adds their queues to `opened`. After a failure it begins no further one. It
-    /// still awaits those that are under way, so that they can be removed. Returns the first error.
+    /// Opens several topics at a time, and adds their queues to `opened`. After a failure it starts no further opening,
+    /// but still awaits those under way, so that the caller can remove their queues. Returns the first error.
     async fn open_side_by_side<Q: Queue, F: Future<Output = Result<Q, QueueError>>>(
         &mut self,
         topics: Range<u16>,
@@ -122,16 +129,19 @@ impl<'a> Opening<'a> {
 impl Visit for Opening<'_> {
     type Output = Result<Topics, QueueError>;
 
+    /// Opens all queues with the client `C`, which the backend has chosen for these settings.
     fn visit<C: Client>(self, config: &C::Config) -> Self::Output {
         self.open_all(C::abilities(config), |topic| {
             let mut config = config.clone();
+            // `among` gives this topic's queue a name of its own.
             C::among(&mut config, topic);
             C::connect(config)
         })
     }
 }
 
-/// Closes and removes queues. Errors are ignored, since the caller reports an earlier one.
+/// Closes and removes the queues that were opened before one failed. Errors are ignored, since the caller reports that
+/// failure.
 fn discard(topics: &[Arc<dyn Topic>], runtime: &Runtime) {
     let discarding = for_each_topic(topics, async |topic| {
         let _ = topic.close(CLEANUP_DEADLINE).await;

@@ -1,4 +1,7 @@
-//! Keeps a trial from passing over a user's driver or handler that does not work.
+//! Detects a user's own client (a *driver*) or job handler that does not work, so that the trial does not pass.
+//!
+//! The *ledger*, which compares what was sent with what arrived, checks only messages that the queue acknowledged. By
+//! the ledger alone, a client that fails nearly every send would still keep its delivery guarantee.
 //!
 //! The ledger checks only what a queue acknowledged, so a client that fails nearly everything still keeps its promise.
 
@@ -14,17 +17,20 @@ use crate::profile::Profile;
 use crate::trial::{Measurement, Topic, TrialConfig};
 use crate::user_code::UserCode;
 
-/// A function that failed so often in a row, until the trial ended, has not recovered.
+/// A function whose last calls in a trial all failed counts as broken if there are at least this many of them.
 const FINAL_FAILURES_MIN: u64 = 10;
-/// They must also be one in so many calls. An overloaded server may fail the last few as well.
+/// Those last failures must also be at least one in this many of all calls, since an overloaded server may fail a few
+/// too.
 const FINAL_FAILURES_PART: u64 = 100;
 
-/// Fails if a client has failed for good, as when a driver has panicked. In a load test that ends the whole run, also from a warm-up.
+/// Fails if the client of any topic has failed for good, as when a driver has panicked. In a load test, this also ends
+/// the whole run, even if the trial is only a warm-up.
 pub(super) fn check_clients(topics: &[Arc<dyn Topic>], code: &UserCode) -> Result<(), QueueError> {
     for topic in topics {
         if let Some(failure) = topic.client_errors().fatal() {
             let backend = topic.backend();
             if let Some(messages) = &code.messages {
+                // Only a load test has `messages`. This notes the failure there, and stops its run.
                 messages.fail(format!("{backend}: {failure}"));
             }
             return Err(QueueError::Failed { backend, reason: failure.to_owned() });
@@ -33,12 +39,14 @@ pub(super) fn check_clients(topics: &[Arc<dyn Topic>], code: &UserCode) -> Resul
     Ok(())
 }
 
-/// Fails if a client dropped the header with the stamp. The ledger would blame the server for losing every message.
+/// Fails if the client has dropped the header that carries the stamp, by which a message is recognised. The ledger
+/// would otherwise blame the server for losing every message.
 pub(super) fn check_headers(
     trial: &Trial,
     backend: &'static str,
     profile: &Profile,
 ) -> Result<(), QueueError> {
+    // The header was dropped only if messages did arrive, but all as strays: none was recognised as this trial's.
     if profile.workload.stamp.is_in_body() || trial.delivery.received > 0 || trial.delivery.stray == 0 {
         return Ok(());
     }
@@ -49,7 +57,9 @@ pub(super) fn check_headers(
     Err(QueueError::Failed { backend, reason })
 }
 
-/// Notes a trial in which the user's code mostly failed or stayed broken, and tells a handler's test of lost jobs.
+/// Marks a trial that seems to have kept its delivery guarantee as unproven, if the user's client mostly failed or
+/// stayed broken, or the user's handler finished no job. Also gives a load test's handler the ids of the jobs that were
+/// lost.
 pub(super) fn add_facts(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: &TrialConfig) {
     let TrialConfig { profile, user_code: code, .. } = spec;
     if let Some(handler) = &code.handler
@@ -59,6 +69,7 @@ pub(super) fn add_facts(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], sp
     }
     let mut cause = None;
     let is_users_client = custom::find(loaded[0].backend()).is_some();
+    // With faults in the profile, even a sound client has errors, so they prove nothing.
     if is_users_client && !profile.has_faults() {
         let errors = loaded.iter().map(|topic| topic.client_errors()).sum();
         cause = client_mostly_failed(&outcome.trial, &errors)
@@ -66,14 +77,17 @@ pub(super) fn add_facts(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], sp
     }
     let trial = &mut outcome.trial;
     let Some(cause) = cause.or_else(|| handler_finished_nothing(trial, code)) else { return };
+    // A trial with any other outcome does not pass anyway, and keeps its own reason.
     if trial.outcome() == Outcome::Kept {
-        // A merge of shards judges the trial again, and keeps only the doubt.
+        // When the results of shards are merged, the verdict is made anew and only `doubt` carries over. So both are
+        // set.
         trial.doubt = Some(Doubt::Unsettled(cause.clone()));
         trial.add_fact(Fact::Unproven(cause));
     }
 }
 
-/// Says so if more than half of the sends, or of the consumers' acknowledgements, failed.
+/// Returns a sentence for the report if more than half of the sends, or of the consumers' acknowledgements, failed.
+/// Returns `None` otherwise.
 fn client_mostly_failed(trial: &Trial, errors: &ClientErrors) -> Option<String> {
     let counts = &trial.delivery;
     let failed_sends = counts.unknown + counts.rejected;
@@ -93,13 +107,15 @@ fn client_mostly_failed(trial: &Trial, errors: &ClientErrors) -> Option<String> 
     None
 }
 
-/// Says so if the last sends of a producer, or the last acknowledgements, all failed.
+/// Returns a sentence for the report if the client never recovered: a long run of a producer's last sends, or of the
+/// consumers' last acknowledgements, all failed. Returns `None` otherwise.
 fn client_stayed_broken(ledger: &Ledger, trial: &Trial, errors: &ClientErrors) -> Option<String> {
     for sent in ledger.producers.values() {
         let newest_first = (0..sent.attempted()).rev();
         let failures =
             newest_first.take_while(|sequence| !sent.acknowledged().contains(*sequence)).count() as u64;
-        // A server's rejections are no errors of the client.
+        // A send that the server rejected is not the client's fault, so no more count than the client itself had
+        // errors.
         let failures_of_client = failures.min(errors.count());
         if has_not_recovered(failures_of_client, sent.attempted()) {
             let error = errors.most_frequent()?;
@@ -114,12 +130,13 @@ fn client_stayed_broken(ledger: &Ledger, trial: &Trial, errors: &ClientErrors) -
     None
 }
 
-/// Whether a function is broken for good, if the last `final_failures` of all its `calls` failed.
+/// Whether a function counts as broken for good, given that the last `final_failures` of its `calls` all failed.
 fn has_not_recovered(final_failures: u64, calls: u64) -> bool {
     final_failures >= FINAL_FAILURES_MIN && final_failures >= calls / FINAL_FAILURES_PART
 }
 
-/// Says so if the measured phases made dead letters, and a test's handler finished none of their jobs.
+/// Returns a sentence for the report if a load test's handler finished no job in the measured phases, while some jobs
+/// became dead letters. Returns `None` otherwise, or if there is no handler that reported an error.
 fn handler_finished_nothing(trial: &Trial, code: &UserCode) -> Option<String> {
     let error = code.handler.as_ref()?.first_error()?;
     let mut done = 0;

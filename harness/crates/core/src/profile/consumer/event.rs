@@ -51,11 +51,13 @@ impl ConsumerEvent {
         self.factor.unwrap_or(1.0)
     }
 
+    /// Returns when the event ends, counted from the start of the load. `None` for a join or leave, which has no
+    /// duration.
     fn end(&self) -> Option<Duration> {
         self.duration.map(|duration| self.at.0 + duration.0)
     }
 
-    /// A few words for the preview of a run, like `2 slowed 4-fold for 5s`.
+    /// Describes the event in a few words for the preview of a run, like `2 slowed 4-fold for 5s`.
     fn summary(&self) -> String {
         let change = match self.kind {
             EventKind::Join => format!("{} more", self.count()),
@@ -94,7 +96,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// How many times as long an attempt takes that begins at this time.
+    /// Returns the factor by which this consumer's work is slowed if an attempt begins `at` this time of the load. It
+    /// is 1 outside all slow periods, and the largest factor where several overlap.
     pub(crate) fn slowdown(&self, at: Duration) -> f64 {
         self.slow
             .iter()
@@ -109,7 +112,7 @@ impl Member {
         has_joined && !has_left
     }
 
-    /// How long it is in its group during `period`.
+    /// Returns how much of `period` this consumer spends in its group.
     pub(crate) fn presence(&self, period: &Range<Duration>) -> Duration {
         let start = self.joins.unwrap_or_default().max(period.start);
         let end = self.leaves.unwrap_or(Duration::MAX).min(period.end);
@@ -118,7 +121,8 @@ impl Member {
 }
 
 impl Consumer {
-    /// Every consumer that a group ever has. The oldest leave first, as in a rolling deployment.
+    /// Lists every consumer that a group ever has, with the times at which each joins, leaves and is slow. The group
+    /// begins with `at_first` consumers. The oldest leave first, as in a rolling deployment.
     pub(crate) fn members(&self, at_first: u16) -> Vec<Member> {
         let mut members = vec![Member::default(); at_first.into()];
         for (event, period) in self.events.iter().zip(self.periods()) {
@@ -144,7 +148,8 @@ impl Consumer {
         members
     }
 
-    /// The time of each event: its duration, or else until the next one.
+    /// Returns the period that each event covers: its duration if it has one, or else the time until the next later
+    /// event. If there is none, the period has no end.
     pub(crate) fn periods(&self) -> impl Iterator<Item = Range<Duration>> {
         self.events.iter().map(|event| {
             let next = self.events.iter().map(|other| other.at.0).find(|at| *at > event.at.0);
@@ -152,7 +157,7 @@ impl Consumer {
         })
     }
 
-    /// The most consumers that a group has at one time within `period`, if it begins the load with `at_first`.
+    /// Returns the most consumers that a group has at one time within `period`, if it begins the load with `at_first`.
     fn most_members_within(&self, period: &Range<Duration>, at_first: u16) -> usize {
         // The number changes only at an event.
         let mut times = vec![period.start];
@@ -172,14 +177,15 @@ impl Consumer {
 }
 
 impl Profile {
-    /// The time of each `[[consumer.event]]`, with a few words on what happens then.
+    /// Returns the time of each `[[consumer.event]]`, with a few words on what happens then.
     pub fn consumer_events(&self) -> Vec<(Duration, String)> {
         let Some(consumer) = &self.consumer else { return Vec::new() };
         consumer.events.iter().map(|event| (event.at.0, event.summary())).collect()
     }
 
-    /// Prepares a load that prolongs the phase of this name. It removes the faults and events, and keeps as many
-    /// consumers as the second half of that phase had at most.
+    /// Prepares the profile for a further load that is modelled on the phase `phase_name`, such as a soak test. Sets
+    /// the number of consumers to the most that the second half of that phase had, and removes all faults and consumer
+    /// events.
     pub fn settle_in(&mut self, phase_name: &str) {
         if let Some(consumer) = &self.consumer
             && let Some(index) = self.phases.iter().position(|phase| phase.name == phase_name)
@@ -281,7 +287,7 @@ pub(super) fn check(profile: &Profile, consumer: &Consumer, rules: &mut Rules) {
     }
 }
 
-/// Checks `at` and `duration` of the event at `index`, in a load that lasts for `load`.
+/// Checks `at` and `duration` of the event at `index`. `load` is the planned length of all phases.
 fn check_times(events: &[ConsumerEvent], index: usize, load: Duration, rules: &mut Rules) {
     let event = &events[index];
     let number = index.to_string();

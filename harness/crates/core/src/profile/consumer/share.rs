@@ -12,7 +12,7 @@ pub struct Share {
 }
 
 impl Share {
-    /// From 0 to 1.
+    /// Returns the share as a fraction from 0 to 1.
     pub fn get(self) -> f64 {
         self.percent / 100.0
     }

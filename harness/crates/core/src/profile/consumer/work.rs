@@ -32,7 +32,7 @@ impl Work {
         Self(Percentiles { median: time, p99: time })
     }
 
-    /// The mean time of an attempt.
+    /// Returns the mean time of an attempt. For a log-normal distribution, that is above the median.
     pub fn mean(self) -> Duration {
         let Some(sigma) = self.sigma() else { return self.0.median.0 };
         self.0.median.0.mul_f64((sigma * sigma / 2.0).exp())
@@ -42,7 +42,8 @@ impl Work {
         self.0.p99
     }
 
-    /// The time for two uniform draws between 0 and 1, by the Box-Muller transform.
+    /// Turns two uniform random numbers between 0 and 1 into the time of one attempt. The Box-Muller transform makes a
+    /// normally distributed number of them, which is then scaled to this log-normal distribution.
     pub(crate) fn draw(self, [radius, angle]: [f64; 2]) -> Duration {
         let Some(sigma) = self.sigma() else { return self.0.median.0 };
         let standard_normal = (-2.0 * radius.ln()).sqrt() * (TAU * angle).cos();

@@ -8,7 +8,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 use super::tree::{self, DEPTH_MAX, Entries, Node, Value};
 use crate::profile::ProfileError;
 
-/// The keys of the object that the text begins with.
+/// Parses the object that the text begins with, and returns its entries. `origin` names the text in errors.
 pub(super) fn parse(text: &str, origin: &str) -> Result<Entries, ProfileError> {
     let mut reader = Reader { text, origin, offset: 0, line: 1, depth: 0, refusal: None };
     let root = DeserializeSeed::deserialize(&mut reader, &mut json5::Deserializer::from_str(text));
@@ -21,6 +21,7 @@ pub(super) fn parse(text: &str, origin: &str) -> Result<Entries, ProfileError> {
     }
 }
 
+/// Converts a syntax error of the parser, whose lines count from 0.
 fn invalid(error: &json5::Error, origin: &str) -> ProfileError {
     let message = match error.code() {
         Some(code) => format!("is no JSON: {code}"),
@@ -46,6 +47,8 @@ struct Reader<'t> {
 }
 
 impl Reader<'_> {
+    /// Moves the current line forward to that of `lent`, a key or string that the parser has borrowed from the text.
+    /// The difference of their addresses is its offset in the text.
     fn advance_to(&mut self, lent: &str) {
         let offset = lent.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr());
         if let Some(passed) = self.text.get(self.offset..offset) {
@@ -58,6 +61,7 @@ impl Reader<'_> {
         Node { line: self.line, value: Value::One(value.to_string()) }
     }
 
+    /// Enters a list or an object, and fails if that is nested too deeply.
     fn descend<E: de::Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -66,6 +70,7 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Keeps `refusal` for `parse` to return, and gives back a serde error that only serves to stop the parser.
     fn refuse<E: de::Error>(&mut self, refusal: ProfileError) -> E {
         E::custom(self.refusal.insert(refusal))
     }
@@ -129,7 +134,7 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
         Ok(Some(Node { line, value: Value::Many(nodes) }))
     }
 
-    /// An object has the line of its first key.
+    /// Reads an object, leaving out keys whose value is null. The object gets the line of its first key.
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Option<Node>, A::Error> {
         self.descend::<A::Error>()?;
         let mut entries = Entries::new();

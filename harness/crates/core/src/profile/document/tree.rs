@@ -22,7 +22,7 @@ pub(super) enum Value {
     Table(Entries),
 }
 
-/// Adds an entry whose key is new.
+/// Adds an entry to a table. Fails if the table has that key already.
 pub(super) fn insert(
     entries: &mut Entries,
     key: String,

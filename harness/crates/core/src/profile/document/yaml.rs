@@ -12,7 +12,7 @@ const ALIASED_VALUES_MAX: usize = 256;
 /// How much of a line an error quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
-/// The keys of the first document.
+/// Parses the first YAML document in `text`, and returns its top-level entries. `origin` names the text in errors.
 pub(super) fn parse(text: &str, origin: &str) -> Result<Entries, ProfileError> {
     if text.len() > BYTES_MAX {
         let message = format!("has more than {} MiB, which is too much for a load", BYTES_MAX >> 20);
@@ -26,7 +26,8 @@ pub(super) fn parse(text: &str, origin: &str) -> Result<Entries, ProfileError> {
     }
 }
 
-/// The loader has no bound on depth, so it gets the parser's events through this loop.
+/// Loads the first YAML document, or returns `None` if the text has none. saphyr's loader does not limit nesting, so
+/// this function passes the parser's events to it one by one and counts the depth.
 fn load<'t>(text: &'t str, origin: &str) -> Result<Option<MarkedYaml<'t>>, ProfileError> {
     let mut loader = YamlLoader::<MarkedYaml<'t>>::default();
     // Scalars stay as they were written, so the name `1.10` keeps its zero.
@@ -56,7 +57,7 @@ fn load<'t>(text: &'t str, origin: &str) -> Result<Option<MarkedYaml<'t>>, Profi
     Ok(loader.into_documents().pop())
 }
 
-/// saphyr's messages name no key, so this one quotes the line.
+/// Converts a syntax error. saphyr's messages name no key, so the result quotes the start of the faulty line.
 fn invalid(error: &ScanError, text: &str, origin: &str) -> ProfileError {
     let line = error.marker().line();
     let written = text.lines().nth(line.saturating_sub(1)).unwrap_or_default().trim();
@@ -69,7 +70,7 @@ fn invalid(error: &ScanError, text: &str, origin: &str) -> ProfileError {
     ProfileError::at(origin, line, message)
 }
 
-/// `None` for a null.
+/// Converts a YAML node and all below it to our tree. Returns `None` for a null, which the tree leaves out.
 fn convert(yaml: MarkedYaml<'_>, origin: &str) -> Result<Option<Value>, ProfileError> {
     match yaml.data {
         YamlData::Representation(text, ScalarStyle::Plain, _) if matches!(&*text, "" | "~" | "null") => {
@@ -94,7 +95,8 @@ fn convert(yaml: MarkedYaml<'_>, origin: &str) -> Result<Option<Value>, ProfileE
                 let YamlData::Representation(key, ..) = key.data else {
                     return Err(ProfileError::at(origin, line, "has a key that is not a scalar"));
                 };
-                // As an unknown key it would be ignored, and the load would lack the keys that it stands for.
+                // `<<` is YAML's merge key. If it were ignored like an unknown key, the load would silently lack the
+                // merged keys.
                 if key == "<<" {
                     return Err(ProfileError::at(
                         origin,

@@ -52,7 +52,7 @@ impl FaultAction {
         }
     }
 
-    /// `None` for an upgrade, and for a test's own fault.
+    /// Returns the kind of a basic fault, or `None` for an upgrade or a load test's own fault.
     pub fn basic_kind(&self) -> Option<FaultKind> {
         match self {
             Self::Basic(kind) => Some(*kind),
@@ -110,8 +110,8 @@ impl ScheduledFault {
         self.action.basic_kind()?.disk_fault()
     }
 
-    /// Whether it needs proxies between the members. Disconnecting a container from its network can only isolate that
-    /// one member.
+    /// Whether the fault needs proxies between the members. Every fault of links does, except the cut of a single
+    /// member: disconnecting its container from the network is enough for that.
     pub(in crate::profile) fn needs_proxies(&self) -> bool {
         if self.is(FaultKind::Cut) {
             matches!(self.target, Some(FaultTarget::Minority | FaultTarget::Majority))
@@ -120,7 +120,7 @@ impl ScheduledFault {
         }
     }
 
-    /// Whether a server ends and starts again, and so may come back without its data.
+    /// Whether the fault makes a server stop and start again, so that it may come back without its data.
     pub fn can_wipe(&self) -> bool {
         use FaultKind::{FailingDisk, FullDisk, Kill, Restart, StalledDisk};
         self.is_rolling()
@@ -128,19 +128,20 @@ impl ScheduledFault {
             || matches!(self.action.basic_kind(), Some(Kill | Restart | StalledDisk | FullDisk | FailingDisk))
     }
 
-    /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
-    /// profile says.
+    /// Whether this kind of fault takes a `duration` in the profile. A restart or an upgrade takes as long as the
+    /// servers do, a killed client stays dead, and a load test's own fault lasts as long as its function.
     pub fn has_duration(&self) -> bool {
         !self.is(FaultKind::Restart) && !self.is_rolling() && !self.hits_client() && !self.is_own()
     }
 
-    /// The role of the members that it targets, if it targets one.
+    /// Returns the target if it chooses members by role, such as `leader`. Returns `None` if it names a server or is
+    /// not set.
     pub fn member(&self) -> Option<FaultTarget> {
         self.target.filter(|target| !matches!(target, FaultTarget::Server(_)))
     }
 
-    /// How many of `count` servers it hits. `child` is their name, if they belong to a child of a composite. A single
-    /// server counts as the leader and has no links.
+    /// Returns how many of the `count` instances of `server` this fault hits. If they belong to a child of a composite
+    /// subject, `child` is that child's name. A lone instance counts as the leader, and has no links to break.
     pub fn victims(&self, server: Server, count: usize, child: Option<&str>) -> usize {
         let is_of_other_child = self.child.is_some() && self.child.as_deref() != child;
         let is_of_other_server = self.release().is_some_and(|release| !server.takes_release(release));
@@ -161,6 +162,7 @@ impl ScheduledFault {
     /// Whether both faults could be active on the same server at the same time.
     pub(in crate::profile) fn overlaps(&self, other: &Self) -> bool {
         if self.is_own() || other.is_own() {
+            // Nothing is known of what a load test's own fault hits, or for how long, so it is not checked.
             return false;
         }
         let hit_different_children =

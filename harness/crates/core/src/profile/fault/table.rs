@@ -57,7 +57,7 @@ pub(super) struct FaultTable {
     name: Option<String>,
 }
 
-/// Reads the word alone. The other keys then fill in the action's parameters.
+/// Reads the key `kind` into an action whose parameters are still empty. `try_from` fills them in from the other keys.
 fn read_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FaultAction, D::Error> {
     let word = String::deserialize(deserializer)?.to_ascii_lowercase();
     if word == FaultAction::UPGRADE {
@@ -67,6 +67,7 @@ fn read_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FaultAction, 
         return Ok(FaultAction::Own(String::new()));
     }
     let kind: Result<_, serde::de::value::Error> = FaultKind::deserialize(word.into_deserializer());
+    // serde's error ends with a list of the valid kinds, which lacks `upgrade`.
     kind.map(FaultAction::Basic)
         .map_err(|unknown| D::Error::custom(format!("{unknown}, `{}`", FaultAction::UPGRADE)))
 }
@@ -111,7 +112,7 @@ const MISPLACED_DEGRADATION: &str =
     "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk";
 
 impl FaultTable {
-    /// A fault that kills a client takes none of the keys that choose a server.
+    /// Fails if a fault that kills a client has `child`, `target` or `duration`, which apply only to servers.
     fn check_fault_of_client(&self) -> Result<(), String> {
         if !self.kind.basic_kind().is_some_and(FaultKind::hits_client) {
             return Ok(());
@@ -138,7 +139,8 @@ impl FaultTable {
         Ok(Degradation { latency, jitter, loss_ppm, bandwidth })
     }
 
-    /// The action for any kind but an upgrade. A slow link or disk gets its parameters from `degradation`.
+    /// Builds the action for any kind but an upgrade, and fails if the table has keys that do not go with `kind`. A
+    /// slow link or disk gets its parameters from `degradation`.
     fn basic_action(&self, kind: FaultKind, degradation: Degradation) -> Result<FaultAction, &'static str> {
         let has_degradation = degradation != Degradation::default();
         let kind = match kind {
@@ -167,6 +169,7 @@ impl FaultTable {
         Ok(FaultAction::Basic(kind))
     }
 
+    /// Builds the action of an upgrade. Fails without a `version`, or with keys that do not go with an upgrade.
     fn upgrade_action(&self, degradation: Degradation) -> Result<FaultAction, &'static str> {
         if degradation != Degradation::default() {
             return Err(MISPLACED_DEGRADATION);
@@ -180,7 +183,8 @@ impl FaultTable {
         Ok(FaultAction::Upgrade(release.clone()))
     }
 
-    /// Writes each part of `degradation` that has an effect.
+    /// Sets the keys `latency`, `jitter`, `loss` and `bandwidth` from `degradation`, leaving out those without an
+    /// effect.
     fn set_degradation(&mut self, degradation: Degradation) {
         if !degradation.latency.is_zero() {
             self.latency = Some(Span(degradation.latency));

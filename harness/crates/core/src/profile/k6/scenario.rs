@@ -114,6 +114,7 @@ impl<'a> Scenario<'a> {
         }
     }
 
+    /// Returns the finished scenario, or an error if it has no phase.
     fn complete(self) -> Result<Self, ProfileError> {
         if self.phases.is_empty() {
             return Err(self.table.about(self.load_key, "offers no load"));
@@ -121,6 +122,7 @@ impl<'a> Scenario<'a> {
         Ok(self)
     }
 
+    /// Adds the one open phase of the executor `constant-arrival-rate`.
     fn constant_rate(&mut self) -> Result<(), ProfileError> {
         let per_s = self.table.number("rate")?.unwrap_or(0);
         if per_s == 0 {
@@ -131,6 +133,7 @@ impl<'a> Scenario<'a> {
         self.open(&slug(&self.name, NAME_LEN), RateShape::Constant(rate), duration)
     }
 
+    /// Adds an open phase for each stage of the executor `ramping-arrival-rate`.
     fn ramping_rate(&mut self) -> Result<(), ProfileError> {
         self.load_key = "stages";
         let unit_s = self.unit_s()?;
@@ -144,6 +147,8 @@ impl<'a> Scenario<'a> {
                 RateShape::Ramp { from: stage_rate(from, unit_s), to: stage_rate(target, unit_s) }
             };
             let is_pause = from == 0 && target == 0;
+            // A pause before the first load or after the last is left out. One in between is kept, since a backlog can
+            // shrink in it.
             if is_pause && (self.phases.is_empty() || index > last_with_load) {
                 self.pause(duration);
             } else if is_pause && !duration.0.is_zero() {
@@ -157,6 +162,7 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
+    /// Adds the one closed phase of the executor `constant-vus`, with one message in flight for each user.
     fn constant_users(&mut self) -> Result<(), ProfileError> {
         let users = self.table.number("vus")?.unwrap_or(1);
         if users == 0 {
@@ -168,6 +174,8 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
+    /// Adds closed phases for the stages of the executor `ramping-vus`. A ramp becomes a few steps. `start_key` is the
+    /// key that has the number of users at the start.
     fn ramping_users(&mut self, start_key: &str) -> Result<(), ProfileError> {
         self.load_key = "stages";
         let mut from = self.table.number(start_key)?.unwrap_or(1);
@@ -196,12 +204,14 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
+    /// Tells the user, in a remark about `key`, that the imported users do not sleep between their requests.
     fn remark_users(&self, key: &str) {
         let message = "counts users who send again as soon as they have an answer: a `sleep` of the script is not in \
                        its options, and [[user]] of a profile has it";
         self.table.remark(key, message);
     }
 
+    /// Adds an open phase. k6's limit on the number of users becomes its bound on messages in flight.
     fn open(&mut self, name: &str, rate: RateShape, duration: Span) -> Result<(), ProfileError> {
         // k6 drops iterations that are due while all users are busy. Here the schedule waits and reports the lag.
         let most = self.table.number("maxVUs")?.or(self.table.number("preAllocatedVUs")?);
@@ -216,7 +226,9 @@ impl<'a> Scenario<'a> {
         self.phases.push(closed_phase(name, users, duration));
     }
 
-    /// Begins it with a pause. Returns false, and leaves the pause out, if no backlog could carry over it.
+    /// Puts an idle phase of length `pause` before this scenario's phases, and returns whether it did. The pause is
+    /// kept only between two open phases, where a backlog can carry over. `earlier` is the model of the phase before
+    /// the pause, if any.
     pub(super) fn keep_pause_before(&mut self, pause: Span, earlier: Option<Model>) -> bool {
         let is_kept = earlier == Some(Model::Open) && self.phases[0].model == Model::Open;
         if is_kept {
@@ -225,7 +237,7 @@ impl<'a> Scenario<'a> {
         is_kept
     }
 
-    /// Skips a stage without load, over which no backlog carries.
+    /// Leaves out a stage without load, with a remark. Its time still counts towards the scenario's length.
     fn pause(&mut self, duration: Span) {
         if !duration.0.is_zero() {
             self.length += duration.0;
@@ -242,6 +254,7 @@ impl<'a> Scenario<'a> {
         span(&self.table, "duration")?.ok_or_else(|| self.table.about("duration", "is missing"))
     }
 
+    /// Reads `timeUnit`, the time to which the scenario's rates refer, in seconds. The default is 1.
     fn unit_s(&self) -> Result<f64, ProfileError> {
         let unit = span(&self.table, "timeUnit")?.map_or(1.0, |unit| unit.0.as_secs_f64());
         if unit > 0.0 { Ok(unit) } else { Err(self.table.about("timeUnit", "must be over 0")) }
@@ -260,19 +273,20 @@ impl<'a> Scenario<'a> {
     }
 }
 
-/// The rate of `count` iterations in `unit_s` seconds.
+/// Converts `count` iterations in `unit_s` seconds to a rate. Zero becomes `MIN_RATE_PER_S`.
 fn stage_rate(count: u32, unit_s: f64) -> Rate {
     Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S))
 }
 
-/// A pause between two open phases, in which the subject works off its backlog. A phase cannot have a rate of zero.
+/// Builds an unmeasured phase with almost no load, as a pause in which the subject works off its backlog.
 fn idle_phase(name: &str, duration: Span) -> Phase {
     let rate = RateShape::Constant(Rate::per_second(MIN_RATE_PER_S));
     let duration = Span(duration.0.max(SHORTEST_PHASE));
     Phase { measured: false, ..open_phase(name, rate, duration) }
 }
 
-/// The user counts that approximate a ramp. Each is the midpoint of its step, which preserves the average.
+/// Returns the numbers of users for the steps that approximate a ramp. Each is the ramp's value in the middle of its
+/// step, which preserves the average.
 fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
     let count = u64::from(from.abs_diff(to).min(RAMP_STEPS).min(seconds).max(1));

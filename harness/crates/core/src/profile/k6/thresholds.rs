@@ -52,7 +52,8 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
     Ok(gates)
 }
 
-/// The phases that the tags select. `None` if a tag is unsupported or no phase matches.
+/// Returns the names of the measured phases that a threshold's tags select, as in `scenario:orders`. Returns `None` if
+/// a tag is unsupported or no phase matches.
 fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>> {
     let mut chosen: Vec<_> = scenarios.iter().collect();
     for tag in tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
@@ -69,6 +70,7 @@ fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>>
 }
 
 impl<'a> Expression<'a> {
+    /// Parses a threshold like `p(95)<500`. Returns `None` if it is malformed.
     fn parse(text: &'a str) -> Option<Self> {
         let at = text.find(['<', '>', '=', '!'])?;
         let (sign, operator) = OPERATORS.into_iter().find(|(sign, _)| text[at..].starts_with(sign))?;
@@ -82,7 +84,8 @@ impl<'a> Expression<'a> {
         if is_number && is_method { Some(Self { method, operator, limit }) } else { None }
     }
 
-    /// An equivalent gate for each phase. `None` if the run record has no such metric.
+    /// Writes this threshold on k6's `metric` as one gate for each of the `phases`. Returns `None` if no gate is
+    /// equivalent.
     fn gates(&self, metric: &str, phases: &[&str]) -> Option<Vec<String>> {
         let Self { method, operator, limit } = self;
         let condition = match (metric, *method) {

@@ -28,6 +28,7 @@ struct Dumped {
     headers: Vec<Option<Bytes>>,
 }
 
+/// Whether the first line of `content` has the fields that `kcat -J` writes.
 pub(super) fn is_dump(content: &[u8]) -> bool {
     lines(content).next().is_some_and(|first| {
         let first = &content[first.place];
@@ -46,7 +47,8 @@ pub(super) struct Dump {
 }
 
 impl Dump {
-    /// The fields overwrite the lines that were read. They always fit, since JSON is longer than what it holds.
+    /// Parses a dump in place, to save memory: each message's fields overwrite the start of `content`, whose lines have
+    /// been read already. The fields always fit, since JSON is longer than the values that it holds.
     pub(super) fn parse(mut content: Vec<u8>) -> Result<Self, BadLine> {
         let mut bounds = vec![0];
         let mut firsts = Vec::new();
@@ -79,10 +81,11 @@ impl Dump {
         self.firsts.len()
     }
 
+    /// Returns the dump's message at `index`, with its key and headers. Placeholders in a dump are not filled.
     pub(super) fn get(&self, index: usize) -> Draft {
         let first = self.firsts[index] as usize;
         let end = self.firsts.get(index + 1).map_or(self.bounds.len() - 1, |next| *next as usize);
-        // Headers come in pairs, so only a key makes the number of fields even.
+        // A message has one body, and its headers come in pairs. So only a key makes the number of fields even.
         let has_key = (end - first).is_multiple_of(2);
         let names = (first + 1 + usize::from(has_key)..end).step_by(2);
         Draft {

@@ -58,7 +58,8 @@ pub(super) enum Drafts {
 }
 
 impl Drafts {
-    /// There is at least one. `fills_binary` asks for the placeholders in a binary file, and in the files of a folder.
+    /// Reads the messages of a file or folder, and fails if there are none. With `fills_binary`, placeholders are also
+    /// filled in a binary file and in the files of a folder.
     pub(super) fn read(path: &Path, fills_binary: bool) -> Result<Self, FileError> {
         let path = &crate::profile::RunnerFiles::locate(path);
         let drafts = if fs::metadata(path)?.is_dir() {
@@ -87,7 +88,7 @@ impl Drafts {
         }
     }
 
-    /// Like `3 JSON lines, in turn`.
+    /// Describes the messages for the user, like `3 JSON lines, in turn`.
     pub(super) fn format(&self) -> String {
         let (one, many) = match self {
             Self::Template(_) => ("template", ""),
@@ -102,7 +103,8 @@ impl Drafts {
         }
     }
 
-    /// What the user may not expect of the file at `path`, as a sentence without its subject.
+    /// Returns a warning if the file at `path` goes out in a way that the user may not expect. The caller puts the
+    /// file's name in front of it.
     pub(super) fn surprise(&self, path: &Path) -> Option<String> {
         match self {
             Self::Template(draft) => surprises::in_text(&draft.body, path),
@@ -115,7 +117,8 @@ impl Drafts {
     }
 }
 
-/// Hidden files and further folders are left out.
+/// Reads each file of a folder as one message, in the order of their names. Hidden files and subfolders are left out.
+/// `fills` says whether placeholders in the files are filled.
 fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -135,12 +138,14 @@ fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
     Ok(drafts)
 }
 
+/// Makes a message of binary `bytes`. Its placeholders are filled only if `fills` is true.
 fn binary_draft(bytes: Vec<u8>, fills: bool) -> Result<Draft, OtherLength> {
     Ok(Draft::with_body(if fills { Template::parse_binary(bytes)? } else { Template::fixed(bytes) }))
 }
 
+/// Reads a whole regular file, and fails if it has more than `most` bytes.
 fn read_within(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
-    // Each trial reads it again, which a pipe would not allow.
+    // Each trial reads the file again, which a pipe would not allow.
     if !path.is_file() {
         return Err(io::Error::other("it is not a regular file").into());
     }
@@ -150,11 +155,12 @@ fn read_within(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
         return Err(FileError::TooLarge);
     }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
-    // It may grow meanwhile.
+    // The file may have grown since its length was read, so the read has a bound too.
     file.take(most + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > most { Err(FileError::TooLarge) } else { Ok(bytes) }
 }
 
+/// Reads a single file, and detects whether it is a kcat dump, one binary message, JSON lines or one text template.
 fn read_file(path: &Path, fills_binary: bool) -> Result<Drafts, FileError> {
     let text = match encoding::decode(read_within(path, BYTES_MAX)?) {
         Content::Text(bytes) | Content::Binary(bytes) if dump::is_dump(&bytes) => {

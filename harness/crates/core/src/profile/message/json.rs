@@ -10,7 +10,8 @@ fn is_binary(bytes: &[u8]) -> bool {
     bytes.iter().any(|byte| !byte.is_ascii_graphic() && !byte.is_ascii_whitespace())
 }
 
-/// Where the JSON begins, and its value. It must reach to the end of the body.
+/// Finds the JSON in `body`, and returns its offset and its value. The JSON must reach to the end of the body, and only
+/// a binary header may precede it. Returns `None` if there is no such JSON.
 pub(crate) fn json_in(body: &[u8]) -> Option<(usize, Value)> {
     if let Ok(json) = serde_json::from_slice(body) {
         return Some((0, json));

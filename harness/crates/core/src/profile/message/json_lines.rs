@@ -6,8 +6,8 @@ use serde::de::IgnoredAny;
 use super::lines::{BadLine, Cursor, json_error, lines, narrow};
 use super::template::{Template, Values};
 
-/// It keeps four bytes for each line, and finds a line's placeholders again when that is sent. Lines may be so short
-/// that a table of those would outweigh the file.
+/// The messages of a file of JSON lines. Only the start of each line is stored, and its placeholders are found again
+/// each time it is sent. Lines may be so short that a table of their placeholders would outweigh the file.
 #[derive(Debug)]
 pub(super) struct JsonLines {
     text: Bytes,
@@ -15,6 +15,7 @@ pub(super) struct JsonLines {
 }
 
 impl JsonLines {
+    /// Notes where each line starts. Fails at the first line that is no valid template of JSON.
     pub(super) fn parse(text: Bytes) -> Result<Self, BadLine> {
         let mut starts = Vec::new();
         for line in lines(&text) {
@@ -37,16 +38,20 @@ impl JsonLines {
     }
 }
 
-/// Whether the text begins as JSON lines do. The first line of one indented document is no JSON by itself.
+/// Whether the text has several lines and the first is a whole JSON object, as in JSON lines. The first line of a
+/// single indented document is no JSON by itself.
 pub(super) fn has_several(text: &Bytes) -> bool {
     let mut lines = lines(text);
     lines.next().is_some_and(|first| lines.next().is_some() && is_object(text.slice(first.place)))
 }
 
+/// Whether the line is a JSON object once its placeholders are filled.
 pub(super) fn is_object(line: Bytes) -> bool {
     line.trim_ascii().starts_with(b"{") && problem(line).is_none()
 }
 
+/// Returns why the line is no valid template of JSON, or `None` if it is one. Its placeholders get sample values for
+/// this.
 fn problem(line: Bytes) -> Option<String> {
     let filled = match Template::parse(line) {
         Ok(template) => template.fill(&mut Values::new(1)),

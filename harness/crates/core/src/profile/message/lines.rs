@@ -26,14 +26,16 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
+    /// Creates a cursor at the byte `offset`. Its line numbers count from there.
     pub(super) fn at(offset: usize) -> Self {
         Self { lines: 0, offset }
     }
 
+    /// Moves past the next line that is not blank, and returns it. Returns `None` at the end of `content`.
     pub(super) fn next_line(&mut self, content: &[u8]) -> Option<Line> {
         while self.offset < content.len() {
             let start = self.offset;
-            // Unlike `position`, it compares many bytes at once.
+            // `skip_until` compares many bytes at once, so it is faster than `position`.
             self.offset += (&content[start..]).skip_until(b'\n').ok()?;
             self.lines += 1;
             let line = &content[start..self.offset];
@@ -52,12 +54,12 @@ pub(super) fn lines(content: &[u8]) -> impl Iterator<Item = Line> {
     std::iter::from_fn(move || cursor.next_line(content))
 }
 
-/// An index into a file's buffer, in half the memory.
+/// Converts an index into a file's buffer to `u32`, which takes half the memory.
 pub(super) fn narrow(index: usize) -> u32 {
     u32::try_from(index).expect("a file of messages is far below 4 GiB")
 }
 
-/// The parser sees one line at a time, so it calls each the first.
+/// Returns the error's text without its line number. The parser gets one line at a time, so it would always say line 1.
 pub(super) fn json_error(error: &serde_json::Error) -> String {
     error.to_string().replace(" at line 1 column ", " in column ")
 }

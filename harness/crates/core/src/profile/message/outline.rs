@@ -38,6 +38,8 @@ struct Repetition {
 }
 
 impl MessageOutline {
+    /// Goes through all messages of the file at `path` and sums up what the checks need. `common` has the key and
+    /// headers that every message gets. Fails if a message is too long, or lacks a field that `common` refers to.
     pub(super) fn from_drafts(drafts: &Drafts, common: Draft, path: &Path) -> Result<Self, FileError> {
         let mut longest = 0;
         let mut has_keys = common.key.is_some();
@@ -51,6 +53,7 @@ impl MessageOutline {
             if let Some(placeholder) = draft.unfilled_field(&common) {
                 return Err(FileError::Field { number: number + 1, placeholder });
             }
+            // Finds the first message that repeats a value of each header, for destinations that drop repeated ids.
             for (name, value) in draft.headers.iter().filter(|(_, value)| value.has_own_text()) {
                 // At the latest, this message repeats itself when the file begins again.
                 let repetition = headers
@@ -91,16 +94,20 @@ impl MessageOutline {
         self.has_ids
     }
 
-    /// The name of a header in the file itself that is a credential.
+    /// Returns the name of the first header that is a credential and stands in the file of messages itself, if there is
+    /// one.
     pub fn credential_in_file(&self) -> Option<String> {
         let mut names = self.headers.keys().map(|name| String::from_utf8_lossy(name));
         names.find(|name| is_credential(name)).map(|name| name.into_owned())
     }
 
-    /// The header `name` as the messages spell it, and how many of them go out before one repeats its value. `None` if
-    /// they lack the header, or each has a value of its own.
+    /// Finds out when the header `name`, in any case, first repeats a value. Returns the name as the messages spell it,
+    /// and how many messages go out before the repetition. Returns `None` if they lack the header, or each gets its own
+    /// value.
     pub(super) fn repeating_header(&self, name: &str) -> Option<(String, usize)> {
+        // A header of the profile replaces the file's header of the same name.
         let in_file = self.headers.iter().filter(|(name, _)| !self.common.has_header(name));
+        // A header of the profile without an id or a field of the body is taken to repeat from the second message on.
         let fixed = self
             .common
             .headers

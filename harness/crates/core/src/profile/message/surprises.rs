@@ -14,12 +14,15 @@ use super::template::{Template, Values, has_placeholder};
 /// A file is known by its first lines.
 const LINES_SEEN_MAX: usize = 50;
 
+/// Returns a warning if a binary file seems to have placeholders, which will not be filled.
 pub(super) fn in_binary(bytes: &[u8]) -> Option<String> {
     let sentence = "is binary, so it goes out byte for byte, and its placeholders are not filled. If it is text, save \
                     it as UTF-8. Otherwise `--fill-binary` fills them";
     if has_placeholder(bytes) || is_wide_text(bytes) { Some(sentence.to_owned()) } else { None }
 }
 
+/// Returns a warning if a text file that goes out as one message looks like several (an array, a table or many JSON
+/// values), or is broken JSON.
 pub(super) fn in_text(template: &Template, path: &Path) -> Option<String> {
     if is_wide_text(template.text()) {
         return in_binary(template.text());
@@ -55,7 +58,8 @@ pub(super) fn in_text(template: &Template, path: &Path) -> Option<String> {
     Some(sentence)
 }
 
-/// A tool may have rewritten the numbers of a dump, as `0.0` or `"0"`.
+/// Returns a warning if the first of several JSON lines has the fields of a kcat dump, though the file was not
+/// recognised as one. A tool may have rewritten the dump's numbers as `0.0` or `"0"`.
 pub(super) fn in_first_line(line: &Template) -> Option<String> {
     let fields: HashMap<String, IgnoredAny> = serde_json::from_slice(line.text()).ok()?;
     let is_like_dump =
@@ -65,7 +69,7 @@ pub(super) fn in_first_line(line: &Template) -> Option<String> {
     if is_like_dump { Some(sentence.to_owned()) } else { None }
 }
 
-/// Whether it is UTF-16 or UTF-32 with placeholders. Zeros lie between the letters of those.
+/// Whether the bytes are UTF-16 or UTF-32 with placeholders, which show only once the zero bytes are removed.
 fn is_wide_text(bytes: &[u8]) -> bool {
     if !bytes.contains(&0) || has_placeholder(bytes) {
         return false;

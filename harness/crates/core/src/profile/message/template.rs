@@ -26,7 +26,8 @@ enum Placeholder {
 }
 
 impl Placeholder {
-    /// Those that may stand anywhere.
+    /// Returns the placeholder of this name, among those that may stand in a body, key or header. `None` for any other
+    /// name.
     fn named(name: &str) -> Option<Self> {
         match name {
             "id" => Some(Self::Id),
@@ -37,11 +38,13 @@ impl Placeholder {
         }
     }
 
+    /// Parses a name like `body.customer.id` as a field of the body. Returns `None` if it does not begin with `body.`.
     fn field(name: &str) -> Option<Self> {
         Some(Self::Field(format!("/{}", name.strip_prefix("body.")?.replace('.', "/"))))
     }
 
-    /// The length of its value. That of a field is not known.
+    /// Returns the length in bytes of the value that replaces the placeholder. That of a field is unknown, and counts
+    /// as 0.
     fn len(&self) -> usize {
         match self {
             Self::Id => ID_DIGITS,
@@ -71,7 +74,8 @@ pub(super) struct OtherLength {
     length: usize,
 }
 
-/// What the placeholders of one message stand for. Each has one value in its body, key and headers.
+/// The values for the placeholders of one message. A placeholder has the same value in the body, the key and the
+/// headers.
 pub(crate) struct Values {
     id: u64,
     now: Option<Timestamp>,
@@ -84,17 +88,18 @@ impl Values {
         Self { id, now: None, body: Value::Null }
     }
 
-    /// Gives the fields their values.
+    /// Parses the JSON in the filled `body`, from which placeholders like `{{body.FIELD}}` then take their values.
     pub(super) fn read_body(&mut self, body: &[u8]) {
         self.body = json_in(body).unwrap_or_default().1;
     }
 
-    /// Whether it is a field that is no text, number or boolean in the body.
+    /// Whether `placeholder` refers to a field for which the body has no text, number or boolean.
     fn lacks(&self, placeholder: &Placeholder) -> bool {
         let Placeholder::Field(pointer) = placeholder else { return false };
         !matches!(self.body.pointer(pointer), Some(Value::String(_) | Value::Number(_) | Value::Bool(_)))
     }
 
+    /// Returns the message's time. The clock is read only once, so all its placeholders agree.
     fn now(&mut self) -> Timestamp {
         *self.now.get_or_insert_with(Timestamp::now)
     }
@@ -108,21 +113,24 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// Bytes that go out as they are, whatever they hold.
+    /// Makes a template whose bytes go out as they are, even if they spell a placeholder.
     pub(super) fn fixed(bytes: impl Into<Bytes>) -> Self {
         Self { text: bytes.into(), places: Vec::new() }
     }
 
-    /// The text may have any encoding that agrees with ASCII. It is not copied.
+    /// Finds the placeholders in a body, and fails at an unknown one. The text may have any encoding that agrees with
+    /// ASCII.
     pub(super) fn parse(text: impl Into<Bytes>) -> Result<Self, UnknownPlaceholder> {
         Self::parse_with(text.into(), Placeholder::named)
     }
 
-    /// A key or a header, which may also have a field of the body.
+    /// Finds the placeholders in a key or a header. Unlike a body, those may also have `{{body.FIELD}}`.
     pub(super) fn parse_with_fields(text: impl Into<Bytes>) -> Result<Self, UnknownPlaceholder> {
         Self::parse_with(text.into(), |name| Placeholder::named(name).or_else(|| Placeholder::field(name)))
     }
 
+    /// Finds each `{{name}}` in `text` and looks it up with `named`. Fails at the first name for which that returns
+    /// `None`.
     fn parse_with(text: Bytes, named: fn(&str) -> Option<Placeholder>) -> Result<Self, UnknownPlaceholder> {
         let mut places = Vec::new();
         for (place, name) in names_in_braces(&text) {
@@ -131,12 +139,16 @@ impl Template {
         Ok(Self { text, places })
     }
 
-    /// Any other name in braces is a part of the data. Only text, and JSON that ends the bytes, may change their length.
+    /// Finds the placeholders in a binary body. An unknown name in braces is taken as data, and is no error.
+    ///
+    /// A binary format stores the length of each text, so this fails if a placeholder is not exactly as long as its
+    /// value. The lengths may differ only in a body of plain text, or in JSON at the end of the body.
     pub(super) fn parse_binary(bytes: impl Into<Bytes>) -> Result<Self, OtherLength> {
         let text = bytes.into();
         let known =
             names_in_braces(&text).filter_map(|(place, name)| Some((place, Placeholder::named(name)?)));
         let this = Self { places: known.collect(), text: text.clone() };
+        // From this offset on, filling a placeholder may change the body's length.
         let free_from = match json_in(&this.fill(&mut Values::new(super::first_id(0)))) {
             Some((start, _)) => start,
             None if !is_plain_text(&text) => text.len(),
@@ -174,7 +186,7 @@ impl Template {
         Self { text: Bytes::copy_from_slice(&self.text), places: self.places.clone() }
     }
 
-    /// With its placeholders as they were written.
+    /// Returns the text with its placeholders as they were written.
     pub(super) fn text(&self) -> &Bytes {
         &self.text
     }
@@ -183,12 +195,12 @@ impl Template {
         self.places.iter().any(|(_, placeholder)| matches!(placeholder, Placeholder::Id | Placeholder::Uuid))
     }
 
-    /// Whether it has anything but placeholders.
+    /// Whether the template has any text beside its placeholders.
     pub(super) fn has_own_text(&self) -> bool {
         self.places.iter().map(|(place, _)| place.len()).sum::<usize>() < self.text.len()
     }
 
-    /// The length once it is filled.
+    /// Returns the length in bytes once the placeholders are filled, not counting the values of fields of the body.
     pub(super) fn len(&self) -> usize {
         let mut length = self.text.len();
         for (place, placeholder) in &self.places {
@@ -197,7 +209,8 @@ impl Template {
         length
     }
 
-    /// It allocates once, and not at all without placeholders.
+    /// Returns the text with each placeholder replaced by its value from `values`. A field that the body lacks becomes
+    /// empty. A template without placeholders is returned without a copy.
     pub(super) fn fill(&self, values: &mut Values) -> Bytes {
         if self.places.is_empty() {
             return self.text.clone();
@@ -225,11 +238,12 @@ impl Template {
     }
 }
 
-/// The first part of a name that somebody meant as a placeholder, with its braces.
+/// Returns the first `{{name}}` in `text` with its braces, whether or not the name is that of a known placeholder.
 pub(crate) fn placeholder_in(text: &str) -> Option<&str> {
     names_in_braces(text.as_bytes()).next().map(|(place, _)| &text[place])
 }
 
+/// Whether the bytes are UTF-8 without control characters other than white space.
 pub(super) fn is_plain_text(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes)
         .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace()))
@@ -240,12 +254,13 @@ pub(super) fn has_placeholder(bytes: &[u8]) -> bool {
     names_in_braces(bytes).any(|(_, name)| Placeholder::named(name).is_some())
 }
 
-/// Each `{{name}}` with its place. A name ends at the next brace, so the time is linear in the text's length.
+/// Yields each `{{name}}` in `text`, as its byte range with the braces and its bare name. A name ends at the next
+/// brace, so the search takes time linear in the text's length.
 fn names_in_braces(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
     let mut rest = text;
     std::iter::from_fn(move || {
         while !rest.is_empty() {
-            // Unlike `position`, it compares many bytes at once.
+            // `skip_until` compares many bytes at once, so it is faster than `position`.
             rest.skip_until(b'{').ok()?;
             let Some(inner) = rest.strip_prefix(b"{") else { continue };
             let length = inner.iter().position(|byte| matches!(byte, b'{' | b'}'))?;
@@ -260,7 +275,8 @@ fn names_in_braces(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
     })
 }
 
-/// Whether somebody meant it as a placeholder, like `ID` or `$randomInt`.
+/// Whether text between double braces looks like the name of a placeholder, even an unknown one like `ID` or
+/// `$randomInt`.
 fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.$-".contains(c))
 }

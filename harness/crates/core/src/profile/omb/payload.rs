@@ -11,6 +11,8 @@ use crate::units::Size;
 /// The window of LZ4. With a smaller pool, a compressor finds whole messages again, and never with ours.
 const POOL_BYTES_MIN: u64 = 64 << 10;
 
+/// Converts OMB's settings for the message body to a payload: random bytes, or a file. `workload` is the path of the
+/// workload's file, near which the payload file is looked for.
 pub(super) fn read(
     table: &Mapping<'_>,
     workload: &str,
@@ -58,7 +60,8 @@ fn refuse(table: &Mapping<'_>, message: &str) -> Result<Payload, ProfileError> {
     Err(table.about("payloadFile", message))
 }
 
-/// Looks in the current folder, beside the workload, and in the folder above it, which is where OMB is started.
+/// Finds the payload `file` in the current folder, beside the workload's file, or in the folder above that, which is
+/// where OMB is started. Returns `None` if it is in none of them.
 fn find(file: &str, workload: &str) -> Option<(PathBuf, Metadata)> {
     let beside = Path::new(workload).parent().unwrap_or(Path::new(""));
     [PathBuf::new(), beside.to_owned(), beside.join("..")].into_iter().find_map(|folder| {

@@ -40,6 +40,7 @@ impl Load {
     }
 }
 
+/// Adds the workload's phases to `profile`, and sets the time limits that they need.
 pub(super) fn add(
     table: &Mapping<'_>,
     profile: &mut Profile,
@@ -58,6 +59,7 @@ pub(super) fn add(
         return Err(table.about("producerRate", "must be over 0 where a backlog is built"));
     }
 
+    // In OMB, a rate of 0 asks for a search for the highest rate that the system sustains.
     if rate == 0 {
         let (rate, length) = SEARCH_START;
         profile.phases.push(Load::Steady { rate }.phase("start", Span(length)));
@@ -95,7 +97,8 @@ fn minutes(count: u32) -> Span {
     Span(Duration::from_secs(60 * u64::from(count)))
 }
 
-/// How long consumers must pause for the backlog to reach its size.
+/// Returns how long consumers must pause for a backlog of `gib` GiB to build up at `rate` messages per second. Also
+/// notes the backlog settings that have no effect here.
 fn build(
     table: &Mapping<'_>,
     rate: u32,

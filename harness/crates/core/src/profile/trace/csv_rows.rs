@@ -36,7 +36,8 @@ struct Columns {
     payload: Option<usize>,
 }
 
-/// Gives every row of a table to `each`.
+/// Reads a table and gives each row to `each`, stopping at the first error. Without a `separator`, the header shows
+/// which one is used. Returns a description of the table's format.
 pub(super) fn read(
     mut text: Box<dyn BufRead>,
     separator: Option<char>,
@@ -57,6 +58,8 @@ pub(super) fn read(
         key: fields.key.and_then(|name| position(&layout.names, name)),
         payload: fields.payload.and_then(|name| position(&layout.names, name)),
     };
+    // Watches whether the table is a dashboard's export of rates. `Other` turns that off where no phase replays the
+    // times.
     let mut values = if fields.needs_time { Values::Unseen } else { Values::Other };
 
     let rest = head.split_off(layout.offset);
@@ -64,7 +67,7 @@ pub(super) fn read(
         Unpadded { text: std::io::Cursor::new(rest).chain(text), layout: &layout, state: State::Start };
     let mut reader = csv_reader(text, layout.separator);
     let mut record = ByteRecord::new();
-    // The header.
+    // Skips the header, which `layout` has parsed already.
     reader.read_byte_record(&mut record).map_err(|e| e.to_string())?;
     while reader.read_byte_record(&mut record).map_err(|e| e.to_string())? {
         if record.iter().all(|field| field.trim_ascii().is_empty()) {
@@ -111,8 +114,9 @@ fn first_lines(head: &[u8]) -> Vec<(usize, &[u8])> {
 }
 
 impl Layout {
-    /// The first line that has all wanted columns under one of the separators. If no column is wanted, it is the first
-    /// line with any name, under the separator that gives it the most.
+    /// Finds the header in `head`, the start of the file: the first line that has all wanted columns under one of the
+    /// `separators`. If no column is wanted, it is the first line with any name, under the separator that gives the
+    /// most names. Fails if a wanted column is missing, or two separators fit equally well.
     fn find(head: &[u8], separators: &[u8], fields: &Fields<'_>) -> Result<Self, String> {
         let wanted: Vec<(&str, &str)> = fields.wanted().collect();
         let mut nearest: Option<Self> = None;
@@ -164,6 +168,7 @@ impl Layout {
         Ok(layout)
     }
 
+    /// Reads the line `text` as if it were the header, with this `separator`.
     fn from_header(text: &[u8], separator: u8, line: u64, offset: usize) -> Self {
         let record = csv_reader(text, separator).into_byte_records().flatten().next().unwrap_or_default();
         let names: Vec<_> =
@@ -173,7 +178,7 @@ impl Layout {
         Self { line, offset, separator, names, has_spaces }
     }
 
-    /// How many of the wanted columns it has. If none is wanted, all with a name count.
+    /// Counts how many of the wanted columns this header has. If none is wanted, every column with a name counts.
     fn count_columns(&self, wanted: &[(&str, &str)]) -> usize {
         if wanted.is_empty() {
             return self.names.iter().filter(|name| !name.is_empty()).count();
@@ -191,6 +196,7 @@ impl Layout {
         }
     }
 
+    /// Takes the time, key and body out of one record. Without a payload column, the body is the whole record as JSON.
     fn row<'r>(&self, record: &'r ByteRecord, columns: Columns) -> Result<Row<'r>, String> {
         if record.iter().skip(self.names.len()).any(|field| !field.trim_ascii().is_empty()) {
             return Err(format!(
@@ -221,9 +227,9 @@ impl Layout {
         })
     }
 
-    /// The columns that have a name, as an object.
+    /// Writes a record as a JSON object, with a field for each column that has a name.
     fn to_json(&self, record: &ByteRecord) -> Result<String, String> {
-        // Unlike serde_json's own map, it keeps the order of the columns in every build.
+        // Unlike serde_json's own map, an `IndexMap` keeps the order of the columns in every build.
         let mut object = IndexMap::new();
         for (place, name) in self.names.iter().enumerate().take(record.len()) {
             if !name.is_empty() {
@@ -281,6 +287,8 @@ impl<R: Read> Read for Unpadded<'_, R> {
                 buffer[kept] = byte;
                 kept += 1;
             }
+            // Returning 0 would mean the end of the file, so a block of nothing but padding is followed by another
+            // read.
             if kept > 0 {
                 return Ok(kept);
             }

@@ -16,13 +16,15 @@ use crate::profile::error::did_you_mean;
 /// How each line of `kcat -J` begins. kcat writes the bytes of a key or a body as they are, even if they are not UTF-8.
 const KCAT_START: &[u8] = b"{\"topic\":";
 
-/// Gives every record to `each`.
+/// Reads JSON lines or a JSON array and gives each record to `each`, stopping at the first error. Returns a description
+/// of the format.
 pub(super) fn read(
     mut text: Box<dyn BufRead>,
     fields: &Fields<'_>,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), String>,
 ) -> Result<DetectedFormat, String> {
     let mut line = 1;
+    // The first byte that is not white space tells an array from JSON lines.
     let first = loop {
         let block = text.fill_buf().map_err(|e| e.to_string())?;
         if block.is_empty() {
@@ -51,6 +53,7 @@ pub(super) fn read(
             records.is_binary =
                 bytes.starts_with(KCAT_START) && fields.payload.is_some() && str::from_utf8(&bytes).is_err();
             if records.is_binary {
+                // The JSON parser needs UTF-8, so each byte becomes one character here. `to_bytes` turns them back.
                 bytes = bytes.iter().copied().map(char::from).collect::<String>().into_bytes();
             }
             let values = serde_json::Deserializer::from_slice(&bytes).into_iter::<&RawValue>();
@@ -78,6 +81,8 @@ struct Records<'a> {
 }
 
 impl Records<'_> {
+    /// Takes the time, key and body out of the JSON object `text`, and passes them to `each`. `format` describes the
+    /// file for the trace's summary.
     fn take(&mut self, text: &str, format: &str) -> Result<(), String> {
         if !text.starts_with('{') {
             return Err("it is not an object with the fields of a record".to_owned());
@@ -90,6 +95,7 @@ impl Records<'_> {
             has_times: time.is_some(),
             has_only_numbers: false,
         });
+        // The first record decides whether the trace has times. If it has none, those of later records are ignored.
         let time = match (self.fields.time, time) {
             (Some(name), None) if self.fields.needs_time || detected.has_times => {
                 return Err(missing(name, text));
@@ -116,12 +122,14 @@ impl Records<'_> {
     }
 }
 
+/// Writes the error for a `record` that lacks the field `name`, with a hint at a similar field.
 fn missing(name: &str, record: &str) -> String {
     let fields = serde_json::from_str::<serde_json::Map<String, Value>>(record).unwrap_or_default();
     format!("the field `{name}` is missing{}", did_you_mean(name, fields.keys().map(String::as_str)))
 }
 
-/// With `is_binary`, each character stands for one byte. kcat escapes only control characters, so each one fits.
+/// Converts a key or a body to bytes. With `is_binary`, each character stands for one byte of a kcat dump. kcat escapes
+/// only control characters, so every character fits into a byte.
 fn to_bytes(text: Cow<'_, str>, is_binary: bool) -> Cow<'_, [u8]> {
     if is_binary { text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect() } else { bytes_of(text) }
 }
@@ -146,6 +154,7 @@ fn as_text(value: &RawValue) -> Option<Cow<'_, str>> {
     let raw = value.get();
     match raw.as_bytes() {
         b"null" => None,
+        // This arm and the next spare the parser for the usual cases: a string without escapes, and a whole number.
         [b'"', inner @ .., b'"'] if !inner.contains(&b'\\') => Some(raw[1..raw.len() - 1].into()),
         [b'0'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit) => Some(raw.into()),
         _ => match serde_json::from_str(raw) {

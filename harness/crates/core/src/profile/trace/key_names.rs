@@ -55,7 +55,9 @@ pub(super) struct KeyIndex {
 const FREE: u32 = u32::MAX;
 
 impl KeyIndex {
+    /// Returns the number of `key`. A key that is new gets the next free number.
     pub(super) fn number_of(&mut self, key: &[u8]) -> u32 {
+        // When the table is three quarters full, it grows, and all known keys are entered again.
         if self.names.len() * 4 >= self.slots.len() * 3 {
             self.slots.clear();
             self.slots.resize(self.names.len() * 2 + 16, FREE);

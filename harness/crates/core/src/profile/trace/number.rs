@@ -21,7 +21,7 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
-    /// The nearest whole number to its product with `unit`. `None` on overflow.
+    /// Multiplies the number by `unit`, and rounds to the nearest whole number. Returns `None` on overflow.
     pub(super) fn times(self, unit: i64) -> Option<i64> {
         #[expect(clippy::cast_possible_truncation, reason = "no larger than `unit`")]
         let part = (self.fraction * unit as f64).round() as i128;
@@ -29,7 +29,10 @@ impl Decimal {
     }
 }
 
-/// Parses a number. `None` if the text is not one.
+/// Parses a number with a point or a comma as its decimal mark. Returns `None` if the text is no number.
+///
+/// In `1.250` or `1,250`, the mark may be a decimal mark or separate thousands. If `unclear` lists that mark, such a
+/// text is an error. Otherwise the mark is taken as the decimal mark.
 ///
 /// The mark in `1.250` or `1,250` may have either meaning. That is an error if `unclear` has the mark. Otherwise it is the
 /// decimal mark.
@@ -55,7 +58,8 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
     }
 }
 
-/// `None` unless the text is a number in this style. Thousands come in threes, so `01.05.2024` is none.
+/// Parses a number with the marks of `style`, or returns `None` if the text is no such number. Thousands must come in
+/// groups of three, so the date `01.05.2024` is no number.
 fn in_style(text: &str, style: Style) -> Option<Decimal> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (whole, decimals) = unsigned.split_once(style.decimal).unwrap_or((unsigned, ""));
@@ -80,7 +84,7 @@ fn in_style(text: &str, style: Style) -> Option<Decimal> {
     }
 }
 
-/// Parses `1.7e9` or `1,7E+09`.
+/// Parses `1.7e9` or `1,7E+09`. Returns `None` if the text is no number, and an error if it has lost too many digits.
 fn scientific(text: &str) -> Result<Option<Decimal>, String> {
     let with_point = text.replace(',', ".");
     let Some((mantissa, exponent)) = with_point.split_once(['e', 'E']) else { return Ok(None) };
@@ -88,7 +92,7 @@ fn scientific(text: &str) -> Result<Option<Decimal>, String> {
         return Ok(None);
     };
     let decimals = mantissa.split_once('.').map_or(0, |(_, decimals)| decimals.len());
-    // A time since 1970 that ends in more than three zeros which are not written out.
+    // A number as large as a Unix time, with more than three of its digits not written out, has been rounded.
     if exponent > 8 && usize::from(exponent.unsigned_abs()) > decimals + 3 {
         return Err(format!(
             "`{text}` has lost digits, as spreadsheets shorten long numbers; show the column as a number without \

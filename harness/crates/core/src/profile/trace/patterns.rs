@@ -57,13 +57,15 @@ impl Patterns {
         Self(patterns)
     }
 
-    /// The time, and the pattern that it fits.
+    /// Parses `text` with the first pattern that fits, and returns the time and that pattern. Returns `None` if none
+    /// fits.
     pub(super) fn parse(&mut self, text: &str) -> Option<(Timestamp, &str)> {
         let text = without_points_in_meridiem(text);
         for index in 0..self.0.len() {
             if let Ok(at) = parse(&self.0[index], &text)
                 && Offset::UTC.to_datetime(at).year() >= FIRST_YEAR
             {
+                // Moves this pattern to the front, since the next record will probably fit it too.
                 self.0[..=index].rotate_right(1);
                 return Some((at, &self.0[0]));
             }
@@ -81,7 +83,7 @@ pub(super) fn parse(pattern: &str, text: &str) -> Result<Timestamp, jiff::Error>
     Offset::UTC.to_timestamp(parsed.to_datetime()?)
 }
 
-/// Spreadsheets in Canada and Latin America write `p.m.`, and `%p` knows only `pm`.
+/// Turns a final `a.m.` or `p.m.`, as spreadsheets in Canada and Latin America write it, into the `am` or `pm` of `%p`.
 fn without_points_in_meridiem(text: &str) -> Cow<'_, str> {
     match text.strip_suffix(".m.").or(text.strip_suffix(".M.")) {
         Some(start) => format!("{start}m").into(),

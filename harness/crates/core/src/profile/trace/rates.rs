@@ -16,6 +16,8 @@ pub(super) enum Values {
 }
 
 impl Values {
+    /// Updates this classification with one more row's fields, apart from its time. A field that is neither a number
+    /// nor a rate makes it `Other` for good.
     pub(super) fn note<'a>(&mut self, fields: impl Iterator<Item = &'a [u8]>) {
         for field in fields.map(<[u8]>::trim_ascii).filter(|field| !field.is_empty()) {
             if *self == Self::Other {

@@ -67,6 +67,7 @@ impl Recording {
             .map_err(|reason| ProfileError::unreadable(&origin, &reason))
     }
 
+    /// Reads the binary form that `write` makes, or else parses the file as JSON or a table.
     fn read_any_form(
         source: &TraceSource,
         needs_times: bool,
@@ -81,7 +82,8 @@ impl Recording {
         }
         let mut builder = RecordingBuilder::new(source, size, None, say);
         let mut detected = rows(source, needs_times, &mut |row| builder.take(&row));
-        // A later record may show whether the day or the month comes first.
+        // Reading stopped at a date like 1/5/2024. If a later record shows whether the day or the month comes first,
+        // the file is read again with that order.
         if builder.lacks_date_order
             && let Some(order) = date_order(source, needs_times)
         {
@@ -157,12 +159,13 @@ impl Recording {
         self.records.len()
     }
 
-    /// The record index of message `n`, wrapping around at the end.
+    /// Returns the index of the record that message `n` replays. After the last record, the first comes again.
     pub(crate) fn place_of(&self, n: u64) -> usize {
         usize::try_from(n % self.len() as u64).expect("an index into memory")
     }
 
-    /// When record `n` is due at `speed`, in nanoseconds from the first.
+    /// Returns when record `n` is due, in nanoseconds from the first record, if the trace is replayed `speed` times as
+    /// fast.
     pub(crate) fn due_ns(&self, n: usize, speed: f64) -> u64 {
         #[expect(
             clippy::cast_possible_truncation,
@@ -174,14 +177,14 @@ impl Recording {
         due_ns
     }
 
-    /// The length of one loop in nanoseconds. The next pass starts one mean gap after the last record, and never at the
-    /// same instant.
+    /// Returns the length in nanoseconds of one pass through the trace at `speed`. The next pass starts about one mean
+    /// gap after the last record, and at least a microsecond after it.
     pub(crate) fn period_ns(&self, speed: f64) -> u64 {
         let last = self.len().checked_sub(1).map_or(0, |last| self.due_ns(last, speed));
         last.saturating_add((last / self.len().max(1) as u64).max(1_000))
     }
 
-    /// How many records are due before `end_ns`, counted from the first.
+    /// Counts the records that are due before `end_ns` at `speed`. That time counts from the first record.
     pub(crate) fn due_before(&self, end_ns: u64, speed: f64) -> usize {
         let mut low = 0;
         let mut high = self.len();
@@ -192,6 +195,7 @@ impl Recording {
         low
     }
 
+    /// Returns the index into `keys` of record `n`'s key.
     pub(crate) fn key(&self, n: usize) -> u32 {
         self.records[n].key
     }
@@ -301,12 +305,14 @@ pub(super) fn begins_well(source: &TraceSource) -> bool {
     let mut has_row = false;
     let _ = rows(source, false, &mut |_| {
         has_row = true;
+        // An error stops the reading after the first record.
         Err(String::new())
     });
     has_row
 }
 
-/// Whether the day or the month comes first, according to the first unambiguous date.
+/// Finds out whether the day or the month comes first, from the first date that can be read in only one way. Returns
+/// `None` if there is no such date.
 fn date_order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
     let mut times = Times::new(&source.time_format, None);
     // An error ends the search. The second read of the trace reports any real error.
@@ -356,6 +362,7 @@ impl<'a> RecordingBuilder<'a> {
         }
     }
 
+    /// Adds a row to the recording, and reports progress now and then. A row without a time gets the time 0.
     fn take(&mut self, row: &Row<'_>) -> Result<(), String> {
         let at_ns = match &row.time {
             None => 0,
@@ -387,6 +394,8 @@ impl<'a> RecordingBuilder<'a> {
         Ok(())
     }
 
+    /// Sorts the records by time, and makes their times count from the first. Warns if the file may have been misread,
+    /// and fails if it has no records.
     fn finish(self, detected: &DetectedFormat) -> Result<Recording, String> {
         let Self { mut recording, index, times, say, origin, .. } = self;
         recording.keys = index.finish();

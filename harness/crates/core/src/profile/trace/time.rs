@@ -40,6 +40,8 @@ const SECONDS: &str = "numbers of seconds";
 const DIGITS_ALONE: &str = "%Y%m%d%H%M%S";
 
 impl<'a> Times<'a> {
+    /// Prepares to read times in `format`, the profile's `time_format`. `order` says whether the day or the month comes
+    /// first, if that is known already.
     pub(super) fn new(format: &'a str, order: Option<DateOrder>) -> Self {
         Self {
             format,
@@ -98,7 +100,8 @@ impl<'a> Times<'a> {
         }
     }
 
-    /// `unclear` lists the characters that could be either a thousands separator or a decimal mark.
+    /// Parses a timestamp whose format is not given: as fourteen digits of a date, a Unix time, ISO 8601, or a usual
+    /// pattern of dates. `unclear` lists the characters that could be either a thousands separator or a decimal mark.
     fn read_any_form(&mut self, text: &str, unclear: &str) -> Result<i64, TimeError> {
         if text.len() == 14
             && let Ok(at) = patterns::parse(DIGITS_ALONE, text)
@@ -128,6 +131,8 @@ impl<'a> Times<'a> {
         nanoseconds(at.map_err(|_| out_of_range(&date.to_string()))?)
     }
 
+    /// Parses a date by the usual patterns. While the order of day and month is unknown, both are tried: a date that
+    /// fits only one order settles it, and a date with two meanings is the error `DayOrMonth`.
     fn read_by_patterns(&mut self, text: &str) -> Result<i64, TimeError> {
         let found = match self.order {
             Some(DateOrder::DayFirst) => self.day_first.parse(text),
@@ -159,12 +164,14 @@ impl<'a> Times<'a> {
         nanoseconds(at)
     }
 
+    /// Remembers how the first timestamp was written, for the trace's summary. Later calls change nothing.
     fn note_form(&mut self, form: &'static str) {
         self.form.get_or_insert(form);
     }
 }
 
-/// Spreadsheets count days since 1899-12-30 and keep times to the millisecond.
+/// Converts a spreadsheet's number of days to nanoseconds since 1970. Spreadsheets count days since 1899-12-30, and
+/// keep times to the millisecond.
 fn from_spreadsheet_days(text: &str) -> Result<i64, TimeError> {
     const MS_PER_DAY: i64 = 86_400_000;
     let days = decimal(text, "").ok().flatten();
@@ -175,6 +182,7 @@ fn from_spreadsheet_days(text: &str) -> Result<i64, TimeError> {
         .ok_or_else(|| out_of_range(text))
 }
 
+/// Guesses the unit of a Unix time from its size. Returns a description of the unit, and its length in nanoseconds.
 fn unit_by_size(number: Decimal) -> (&'static str, i64) {
     match number.whole.saturating_abs() {
         ..LEAST_MS => (SECONDS, 1_000_000_000),
