@@ -1,5 +1,5 @@
-//! The one way to a key of the profile or of a subject. A flag, `--set`, a value of `--sweep` and a method of `LoadTest`
-//! each become an [`Assignment`], and [`apply`] sets them.
+//! The one way to set a key of the profile or of a subject (a system under test). A flag, `--set`, a value of `--sweep`
+//! and a method of `LoadTest` each become an `Assignment`, and `apply` sets them.
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{SettingsError, SubjectRequest};
@@ -9,7 +9,7 @@ use super::key::Key;
 use super::key_flags::KeyFlag;
 use super::usage::{Names, Usage};
 
-/// [`choose_reading`] tries every combination of so many values that may be meant as text.
+/// `choose_reading` tries every combination of at most this many values that may be meant as text.
 const AMBIGUOUS_VALUES_MAX: usize = 6;
 
 /// A value for one key.
@@ -48,7 +48,7 @@ impl Assignment {
         Self { key: key.to_owned(), value, text, origin }
     }
 
-    /// Reads `text` as the flag does, or says what is wrong with it.
+    /// Parses `text` with the parser of `flag`. The error says what is wrong with the text.
     pub(crate) fn from_flag(flag: &KeyFlag, text: &str, origin: Origin) -> Result<Self, String> {
         Ok(Self::new(flag.key, (flag.read)(text)?, origin))
     }
@@ -58,8 +58,8 @@ impl Assignment {
         Self { key: key.to_owned(), value: read_value(text), text: text.to_owned(), origin }
     }
 
-    /// Splits the `KEY=VALUE` of `--set`. A part that is missing is empty. The request refuses that, since an error of the
-    /// flag's parser would print the word, which may be a password.
+    /// Splits the `KEY=VALUE` of `--set`. Without a `=`, key and value are both empty. `take_flags_from_set` refuses
+    /// that later, because an error of the command line's parser would print the word, which may be a password.
     pub(crate) fn from_set(word: &str) -> Self {
         let (key, text) = word.split_once('=').unwrap_or_default();
         Self::from_text(key.trim(), text.trim(), Origin::Set)
@@ -69,7 +69,7 @@ impl Assignment {
         &self.value
     }
 
-    /// The same value as one of `flag`, if the flag takes it.
+    /// Returns the assignment that `flag` would make of this value, or `None` if the flag's parser refuses the value.
     pub(super) fn as_flag(&self, flag: &KeyFlag) -> Option<Self> {
         let text = self.value.as_str().unwrap_or(&self.text);
         Self::from_flag(flag, text, Origin::Flag).ok()
@@ -80,7 +80,7 @@ impl Assignment {
         format!("{}={}", self.key, self.text)
     }
 
-    /// What the user wrote to get it, like `--rate`, `.rate()` or `--set rate`.
+    /// Returns what the user wrote to make this assignment, like `--rate`, `.rate()` or `--set rate`.
     pub(super) fn name(&self, names: &Names) -> String {
         match self.origin {
             Origin::Flag => format!("--{}", self.key),
@@ -90,11 +90,12 @@ impl Assignment {
         }
     }
 
+    /// Makes a usage error that names this assignment and gives `reason`.
     pub(super) fn refuse(&self, reason: &str) -> Usage {
         Usage::naming(|names| format!("{}: {reason}", self.name(names)))
     }
 
-    /// Finds what its key means in this run.
+    /// Finds the place in the profile or in the subjects that the assignment's key means. Refuses an unknown key.
     pub(super) fn find_key(&self, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Key, Usage> {
         Key::find(&self.key, profile, subjects).map_err(|reason| self.refuse(&reason))
     }
@@ -105,10 +106,10 @@ pub(crate) fn read_value(text: &str) -> Value {
     text.parse().unwrap_or_else(|_| text.into())
 }
 
-/// Sets the keys, in order. The caller checks the profile and the subjects afterwards, since one key may mend what another
-/// breaks.
+/// Sets the key of each assignment, in order. The caller checks the profile and the subjects afterwards, since one key
+/// may mend what another breaks.
 ///
-/// The profile no longer says what its file does, so its errors name no line from here on.
+/// The changed profile differs from its file, so its later errors name no line of that file.
 pub(super) fn apply(
     assignments: &[Assignment],
     profile: &mut Profile,
@@ -121,6 +122,7 @@ pub(super) fn apply(
     }
     for (key, assignment) in keys.iter().zip(assignments) {
         if let Err(reason) = key.set(&assignment.value, profile, subjects) {
+            // `choose_reading` recognises `Unreadable` by its type, and then prefers a more telling error.
             return Err(match assignment.origin {
                 Origin::Flag | Origin::Method(_) => assignment.refuse(&reason).into(),
                 Origin::Set | Origin::Sweep => Unreadable(reason).into(),
@@ -130,7 +132,8 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// As [`apply`], for keys that leave the load as the file describes it. Errors still name the file's lines.
+/// Sets keys as `apply` does, but later errors of the profile still name the lines of its file. Use it for keys that
+/// leave the load as the file describes it.
 pub(super) fn apply_keeping_lines(assignments: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
     let before = profile.clone();
     apply(assignments, profile, &mut [])?;
@@ -138,10 +141,11 @@ pub(super) fn apply_keeping_lines(assignments: &[Assignment], profile: &mut Prof
     Ok(())
 }
 
-/// The shell takes quotes away, so `5` may be meant as a string. Returns the first reading of the values that passes `check`.
+/// Returns the first reading of the values that passes `check`. A reading takes each value either as TOML or as a
+/// string: the shell takes quotes away, so `5` may be meant as `"5"`.
 ///
-/// If none does, the error is that of the first reading whose values all fit their keys' types, since it says what is really
-/// wrong.
+/// If no reading passes, the error is that of the first reading whose values all fit their keys' types, since that
+/// error says what is really wrong.
 pub(super) fn choose_reading(
     assignments: &[Assignment],
     check: impl Fn(&[Assignment]) -> anyhow::Result<()>,
@@ -157,12 +161,12 @@ pub(super) fn choose_reading(
     Err(error)
 }
 
-/// The ways to take some of the values as text.
+/// Returns copies of `assignments` in each of which some values that are not strings are taken as strings.
 fn other_readings(assignments: &[Assignment]) -> Vec<Vec<Assignment>> {
     let mut readings = vec![assignments.to_vec()];
     let ambiguous = assignments.iter().enumerate().filter(|(_, assignment)| !assignment.value.is_str());
     for (count, (index, assignment)) in ambiguous.enumerate() {
-        // Each value doubles the combinations. So the later ones are taken as text only alone.
+        // Each value doubles the combinations. So beyond the limit, a value is not combined with the others.
         let earlier =
             if count < AMBIGUOUS_VALUES_MAX { readings.clone() } else { vec![assignments.to_vec()] };
         for mut reading in earlier {
@@ -170,10 +174,11 @@ fn other_readings(assignments: &[Assignment]) -> Vec<Vec<Assignment>> {
             readings.push(reading);
         }
     }
+    // The first entry is the unchanged reading, which the caller has tried already.
     readings.split_off(1)
 }
 
-/// Whether a value does not fit the type of its key, as opposed to breaking a rule.
+/// Whether the error says that a value does not fit the type of its key, as opposed to breaking a rule.
 fn is_unreadable(error: &anyhow::Error) -> bool {
     error.is::<Unreadable>() || matches!(error.downcast_ref(), Some(SettingsError::Unreadable(_)))
 }

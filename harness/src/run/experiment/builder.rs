@@ -1,4 +1,5 @@
-//! Builds the load of a point from the profile and the assignments. Every point comes from here.
+//! Builds the points of a run from the profile and the user's assignments. A point is one complete load with its
+//! subjects (the systems under test). A sweep has several points, and any other run has one.
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::SubjectRequest;
@@ -13,7 +14,7 @@ use super::servers::Sources;
 use super::usage::{Remarks, Usage};
 use super::{checks, scenario, workers};
 
-/// The name of a changed load begins with so many bytes of the profile's, and then has a hash.
+/// The name of a changed load is at most this many bytes of the profile's name, followed by a hash.
 const NAME_START_BYTES: usize = 33;
 
 /// What all points of a run are built from.
@@ -30,12 +31,13 @@ pub(super) struct PointBuilder<'a> {
 }
 
 impl PointBuilder<'_> {
-    /// The load with the flags, the keys of `--set` and the `swept` values. Its profile has passed its own rules.
+    /// Builds the point that has the load's flags, the keys of `--set` and the `swept` values, and checks its profile.
     pub(super) fn build(&self, set: &[Assignment], swept: &[Assignment]) -> anyhow::Result<Point> {
         let point = self.build_unchecked(set, swept)?;
         let Err(error) = point.profile.check() else { return Ok(point) };
         let flags = self.load.flags_of_point(&[], self.profile, self.subjects);
         let is_due_to_flags = !flags.is_empty() && set.is_empty() && swept.is_empty();
+        // Only the flags changed the profile, so the error names them, with the defaults that followed from them.
         if is_due_to_flags {
             return Err(Usage::new(format!("{}: {error}", describe(&flags))).into());
         }
@@ -47,6 +49,8 @@ impl PointBuilder<'_> {
         checks::check_point(point, self.sources, self.may_have_addresses_in_pods, remarks)
     }
 
+    /// Builds a point without checking its profile. It applies the flags, then the keys of `--set`, then the `swept`
+    /// values, and then what a load test adds. Last, it lengthens the drain deadline where the load needs that.
     pub(super) fn build_unchecked(&self, set: &[Assignment], swept: &[Assignment]) -> anyhow::Result<Point> {
         let mut profile = self.profile.clone();
         let mut subjects = self.subjects.to_vec();
@@ -54,7 +58,8 @@ impl PointBuilder<'_> {
         let flags = self.load.flags_of_point(&keys, &profile, &subjects);
         self.apply_flags(&flags, &mut profile)?;
 
-        // The time of a named fault follows from the phases, and a key may then change that fault.
+        // The faults of `--faults` get their times from the final phases, and a key like `fault.1.at` may then change
+        // such a fault. So the keys of faults are set last.
         let (set_in_faults, set_elsewhere) = split_off_keys_of_faults(set);
         let (swept_in_faults, swept_elsewhere) = split_off_keys_of_faults(swept);
         assignment::apply(&set_elsewhere, &mut profile, &mut subjects)?;
@@ -66,23 +71,28 @@ impl PointBuilder<'_> {
         if let Some(caller) = self.caller {
             caller.apply(&self.load.without_flag(), &mut profile)?;
             if !flags.is_empty() {
+                // `apply_flags` has named the load by a hash of its flags. A load test has a name of its own.
                 profile.name.clone_from(&caller.name);
             }
         }
         let is_changed = !flags.is_empty() || !keys.is_empty();
         let has_own_deadline = keys.iter().any(|assignment| assignment.key == "drain_deadline");
         if is_changed && !has_own_deadline {
+            // The profile's drain deadline was chosen for the unchanged load, and may be too short for this one.
             workers::allow_for_work(&mut profile);
         }
+        // Lengthens the drain deadline if Kafka must first notice that a consumer was killed.
         workers::allow_for_session(&mut profile, &subjects);
         Ok(Point::new(profile, subjects))
     }
 
-    /// Sets the keys of the load's flags, and names the load after them.
+    /// Sets the keys of the load's flags in the profile. If there are flags, it also gives the profile a description
+    /// that lists them, and a name that ends in their hash.
     fn apply_flags(&self, flags: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
         assignment::apply(flags, profile, &mut [])?;
+        // The user named no profile, so the built-in one is fitted to the flags.
         if self.load.is_whole_load {
-            // Each producer needs a message in flight.
+            // Each producer needs at least one message in flight.
             let producers = u32::from(profile.workload.all_producers()) * u32::from(profile.shards);
             for phase in &mut profile.phases {
                 phase.in_flight = phase.in_flight.map(|most| most.max(producers));
@@ -106,30 +116,32 @@ impl PointBuilder<'_> {
         }
         if let Some(release) = &self.load.upgrade_to {
             if profile.has_faults() {
-                // It speaks of the faults that the upgrade replaces.
+                // The description speaks of the faults that the upgrade replaces.
                 profile.description = None;
             }
             profile.faults = vec![scenario::upgrade(release, profile)];
         }
     }
 
-    /// Where the run has a choice, it chooses as its baseline did, so that the two can be compared.
+    /// Settles two defaults, the pacing slack and whether NATS gets message ids, as the baseline (the earlier run of
+    /// `--baseline`) had them, so that the two runs can be compared.
     fn follow_baseline(&self, profile: &mut Profile, subjects: &mut [SubjectRequest]) {
         if let Some(pacing) = self.baseline.pacing() {
             profile.take_pacing_slack(pacing);
         }
+        // Without a baseline too, this turns off the ids of a NATS subject whose load does not need them.
         for subject in subjects {
             subject.omit_needless_ids(self.profile, profile, &self.baseline.subjects);
         }
     }
 }
 
-/// The assignments to keys like `fault.1.at`, and the others.
+/// Returns first the assignments to keys like `fault.1.at`, and second all other assignments.
 fn split_off_keys_of_faults(assignments: &[Assignment]) -> (Vec<Assignment>, Vec<Assignment>) {
     assignments.iter().cloned().partition(|assignment| is_key_of_fault(&assignment.key))
 }
 
-/// Like `--rate 500/s --work 20ms`.
+/// Formats the flags as a command line has them, like `--rate 500/s --work 20ms`.
 fn describe(flags: &[Assignment]) -> String {
     let words: Vec<_> = flags.iter().map(|flag| format!("--{} {}", flag.key, flag.text)).collect();
     words.join(" ")

@@ -1,4 +1,4 @@
-//! What only a load test can ask for, since no flag could carry it.
+//! What only a load test (a caller of the library's `LoadTest`) can ask for, since no flag could carry it.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Leaves out the subjects that were not chosen, and the gates that are only about them.
+    /// Removes the subjects that a bench's filter did not choose, and the gates that name only such subjects.
     pub(super) fn keep_chosen(
         &self,
         subjects: &mut Vec<SubjectRequest>,
@@ -34,13 +34,13 @@ impl Caller {
         subjects.retain(|subject| chosen.contains(&subject.name));
         let names: Vec<&str> = chosen.iter().map(String::as_str).collect();
         let mut phases: Vec<&str> = profile.phases.iter().map(|phase| phase.name.as_str()).collect();
-        // The one phase of a capacity search.
+        // A gate may also name `probe`, the one measured phase of a capacity search.
         phases.push("probe");
         gates.gates.retain(|gate| gate.check_names(&names, &phases).is_ok());
     }
 
-    /// Gives the profile the `keys` that only methods set, the test's own faults and its handler. Call it after all other keys
-    /// are set, since setting a key drops what TOML cannot hold.
+    /// Gives the profile the `keys` that only methods of `LoadTest` set, the test's own faults and its handler. Call it
+    /// after all other keys are set: setting a key passes the profile through TOML, which drops what TOML cannot hold.
     pub(super) fn apply(&self, keys: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
         let has_jobs = self.user_code.handler.is_some() || profile.consumer.is_some();
         if !has_jobs && keys.iter().any(|assignment| assignment.key.starts_with("consumer.")) {
@@ -55,6 +55,8 @@ impl Caller {
         Ok(())
     }
 
+    /// Adds the test's own faults to the profile. The test counts their times from the first measured phase, and the
+    /// profile from the start of the trial. Refuses a fault that is due after the load has ended.
     fn place_faults(&self, profile: &mut Profile) -> Result<(), Usage> {
         let warm_up = profile.phases.iter().take_while(|phase| !phase.measured);
         let start: Duration = warm_up.map(|phase| phase.duration.0).sum();

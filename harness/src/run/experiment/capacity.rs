@@ -48,7 +48,8 @@ impl Default for SearchOptions {
 }
 
 impl SearchOptions {
-    /// Refuses what a search cannot honour. `has_own_faults` says that a load test has faults that are its own functions.
+    /// Refuses a search without an objective, with options that it cannot honour, or with a bound out of range.
+    /// `has_own_faults` says that a load test injects faults with functions of its own.
     pub(super) fn check(
         &self,
         question: &QuestionOptions,
@@ -85,12 +86,13 @@ impl SearchOptions {
         })
     }
 
-    /// `--duration` is another name for `--step`.
+    /// Returns the least length of each trial's measured phase. `--duration` is another name for `--step`, and wins.
     fn step(&self, load: &LoadOptions) -> Span {
         load.value("duration").unwrap_or(self.step)
     }
 
-    /// Asks for a search with the messages of the profile. `name` is that of the profile, if the user has named it.
+    /// Chooses the subjects of a search with the profile's messages, and words the commands that repeat the search.
+    /// `name` is the profile's name if the user gave one.
     pub(super) fn draft(
         &self,
         mut slo: Vec<Slo>,
@@ -100,12 +102,14 @@ impl SearchOptions {
         load: &LoadOptions,
         durability: Option<Durability>,
     ) -> Result<Draft, Usage> {
+        // A profile for pipelines, stores or the cluster brings its subjects. Any other gets the usual queues.
         let takes_subjects_of_profile = backends.is_empty() && systems::own_subjects(&profile).is_some();
         let subjects = if takes_subjects_of_profile {
             systems::subjects_of(&profile, durability)?
         } else {
             subjects_for(&or_usual(backends, &Backend::COMPARED), &profile, durability)?
         };
+        // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
         systems::fit_objective(&mut slo, &subjects, load.value("groups").unwrap_or(profile.workload.groups));
 
         let mut start = "capacity".to_owned();
@@ -132,13 +136,14 @@ impl SearchOptions {
             to_per_s: self.to.get(),
             growth: self.growth,
             precision: self.precision / 100.0,
-            // `auto` is no number either.
+            // `--trials auto` does not parse as a number, so it gets the default too.
             confirmations: load.value("trials").unwrap_or(CONFIRMATIONS),
         };
         CapacityTask { slo, bounds, step: self.step(load).0, time_limit: self.limit.0 }
     }
 
-    /// The search's flags in a command that repeats it. They include the defaults, which a later release may change.
+    /// Returns the search's flags for a command that repeats it. Defaults are spelled out, since a later release may
+    /// change them.
     fn words(&self, profile: Option<&str>, load: &LoadOptions) -> String {
         let Self { from, to, growth, precision, step, limit } = self;
         let mut words =
@@ -156,7 +161,8 @@ impl SearchOptions {
     }
 }
 
-/// A search has phases of its own, in which the profile's faults and events have no place.
+/// Removes the profile's faults and consumer events, and tells the user. They are timed for the profile's phases, and a
+/// search has phases of its own.
 pub(super) fn leave_out_timeline(profile: &mut Profile, remarks: Remarks<'_>) {
     if profile.has_faults() || !profile.consumer_events().is_empty() {
         remarks.say(&format!("note: a search leaves out the faults and events of profile {}", profile.name));
@@ -164,10 +170,12 @@ pub(super) fn leave_out_timeline(profile: &mut Profile, remarks: Remarks<'_>) {
     }
 }
 
-/// Says what the objective means, since the user may leave out the kind of latency and the unit.
+/// Tells the user how each condition of the objective was understood, since the kind of latency and the unit may be
+/// left out. Warns of a condition that is probably a slip.
 pub(super) fn say_how_read(objective: &[Slo], remarks: Remarks<'_>) {
     for slo in objective {
         remarks.say(&format!("objective: {}", slo.words()));
+        // A limit that only a bad figure meets probably has `<` and `>` mixed up.
         if let Some(warning) = slo.wrong_way() {
             remarks.warn(&format!("the objective {warning}"));
         }
@@ -178,7 +186,8 @@ pub(super) fn say_how_read(objective: &[Slo], remarks: Remarks<'_>) {
     }
 }
 
-/// Keeps a search within what the load can show.
+/// Lowers the search's range to the rate that the consumers' workers can finish. Refuses an objective on a metric that
+/// this load does not measure.
 pub(super) fn fit(search: &mut CapacityTask, profile: &Profile, remarks: Remarks<'_>) -> Result<(), Usage> {
     // No queue carries more than its workers finish, and the backlog of such a trial would take long to drain.
     if let Some(limit) = profile.worker_limit_per_s()

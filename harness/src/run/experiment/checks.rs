@@ -1,4 +1,5 @@
-//! What a run checks before it starts anything, and `profiles check` with it.
+//! The checks that a run makes before it starts anything. `profiles check` makes some of them too. A subject is a
+//! system under test.
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{
@@ -15,8 +16,10 @@ use super::systems::subjects_of;
 use super::usage::{Remarks, Usage};
 use super::{faults, platform};
 
-/// Refuses a profile that `run` refuses. One without subjects may be meant for any `--backends`, so what only the
-/// default subjects cannot do is a warning.
+/// Checks a profile for `profiles check`, and refuses what `run` would refuse. `longest` is its largest message.
+///
+/// A profile without subjects may be meant for any `--backends`, so what the default subjects cannot do is only a
+/// warning.
 pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'_>) -> anyhow::Result<()> {
     let gates: Result<_, _> = profile.gates.iter().map(|text| text.parse::<Gate>()).collect();
     let gates = Gates { gates: gates.map_err(|error| Usage::new(error.to_string()))?, baseline: None };
@@ -28,6 +31,7 @@ pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'
         if let Err(error) = settings {
             remarks.warn(&format!("`run` refuses it for the default systems: {error}"));
         }
+        // The gates of such a profile may name any backend.
         let possible: Vec<_> = BackendName::all()
             .filter_map(|kind| SubjectRequest::new(&kind.name, profile, None).ok())
             .collect();
@@ -50,15 +54,17 @@ pub(super) fn check_point(
     faults::check(profile, subjects, sources.via)?;
     check_users(profile, subjects)?;
     check_given_servers(sources, subjects)?;
+    // With `--on kubernetes`, a broker's address may be in the pods' variables, which cannot be read from here.
     if !may_have_addresses_in_pods {
         check_brokers_of_services(sources, subjects)?;
     }
+    // Checks the profile's payload and trace files, which also gives the size of the largest message.
     let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
     check_settings(profile, subjects, longest, &|server| sources.is_external(server), remarks)?;
     Ok(platform::check(profile, subjects, sources)?)
 }
 
-/// Simulated users need a pipeline subject and a build with the `journeys` feature.
+/// Refuses a profile with simulated users, unless all subjects are pipelines and this build has the `journeys` feature.
 fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     if profile.users.is_empty() {
         return Ok(());
@@ -89,7 +95,8 @@ fn check_given_servers(Sources { via, given }: &Sources, subjects: &[SubjectRequ
     Ok(())
 }
 
-/// A broker that the run started would have no service behind it.
+/// Refuses a service (the user's own consumer) whose broker has no address. A broker that the run started itself would
+/// have no service behind it.
 fn check_brokers_of_services(sources: &Sources, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     for subject in subjects {
         if !subject.backend.is_service() || has_own_address(subject) {
@@ -107,7 +114,7 @@ fn check_brokers_of_services(sources: &Sources, subjects: &[SubjectRequest]) -> 
     Ok(())
 }
 
-/// Simulated users need pipelines.
+/// Refuses a subject that is not a pipeline. Call it for a profile with simulated users, who need pipelines.
 fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let name = &profile.name;
     if let Some(other) = subjects.iter().find(|subject| subject.backend.queue_of_pipeline().is_none()) {
@@ -120,7 +127,7 @@ fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(),
     Ok(())
 }
 
-/// Every gate must name subjects and phases of the run.
+/// Refuses a gate that names a subject or a measured phase that the run does not have.
 pub(super) fn check_gates(
     gates: &Gates,
     profile: &Profile,
@@ -132,7 +139,8 @@ pub(super) fn check_gates(
     gates.check_names(&names, &phases).map_err(|error| Usage::new(error.to_string()))
 }
 
-/// Every subject must take its settings, and messages of `longest`. `is_given` tells the servers that run already.
+/// Checks that at least one subject can run the profile, and that every subject accepts its settings and messages of
+/// the size `longest`. `is_given` says whether a kind of server runs already, so that the run does not start it.
 pub(crate) fn check_settings(
     profile: &Profile,
     subjects: &[SubjectRequest],
@@ -152,7 +160,7 @@ pub(crate) fn check_settings(
     Ok(())
 }
 
-/// A run skips a subject that cannot run the profile, but it needs one that can.
+/// Refuses a profile that none of the subjects can run, with each one's reason. If one can, the run skips the others.
 fn check_any_is_able(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usage> {
     let mut reasons = Vec::new();
     for subject in subjects {
@@ -165,6 +173,8 @@ fn check_any_is_able(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(
     Err(Usage::new(format!("no system can run profile {}; {}", profile.name, reasons.join("; "))))
 }
 
+/// Refuses a subject's invalid settings, `replicas` for a store that runs already, and messages of the size `longest`
+/// if the subject cannot take them. `is_external` says whether a kind of server runs already.
 fn check_settings_of_subject(
     profile: &Profile,
     subject: &SubjectRequest,
@@ -182,6 +192,7 @@ fn check_settings_of_subject(
             Usage::new(format!("{name} runs already, so `replicas` cannot choose its members")).into()
         );
     }
+    // Building the client's configuration checks the settings. Nothing connects, so `probe` is a placeholder name.
     let config = configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?.json;
     let Some(limit_bytes) = longest_message(subject.backend, &config, is_external) else { return Ok(()) };
     let limit = Size(limit_bytes as u64);
@@ -193,8 +204,9 @@ fn check_settings_of_subject(
     Ok(())
 }
 
-/// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag
-/// must match this run. The variable covers all runs on a machine, so its entries need not.
+/// Returns the names of the subjects and servers that must start, and may not be skipped. They come from `--require`
+/// (`flag`), or else from `QUEUEBENCH_REQUIRE`. Every entry of the flag must match this run. The variable covers all
+/// runs on a machine, so its entries need not match.
 pub(super) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<Vec<String>, Usage> {
     let variable = std::env::var("QUEUEBENCH_REQUIRE").unwrap_or_default();
     let is_from_variable = flag.is_empty();
@@ -212,7 +224,7 @@ pub(super) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<V
         // Tests read the same variable, and it may name a provisioner for them.
         let is_for_tests = is_from_variable && ["docker", "native"].contains(&word);
         if meant.is_empty() && !is_for_tests {
-            // Otherwise the run could pass without the subject that was meant.
+            // A misspelt entry is refused, or the run could pass without the subject that was meant.
             word.parse::<BackendName>().map_err(|error| Usage::new(format!("--require: {error}")))?;
             if !is_from_variable {
                 return Err(Usage::naming(|names| {
@@ -228,12 +240,12 @@ pub(super) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<V
     Ok(required)
 }
 
-/// The names of the subjects and of the server that an entry of `--require` means. A backend means all subjects of that kind,
-/// and a queue also the pipelines over it.
+/// Returns the names of the subjects, and of the kind of server, that `word`, an entry of `--require`, means. A
+/// backend's name means all subjects of that backend, and a queue's name also the pipelines over that queue.
 fn meant_by(word: &str, subjects: &[SubjectRequest]) -> Vec<String> {
     let is_subject = subjects.iter().any(|subject| subject.name == word);
     let kind = match word.parse::<BackendName>() {
-        // A subject that is called `pg` means only itself.
+        // An alias like `pg` stands for its backend only if no subject has that very name.
         Ok(kind) if kind.name == word || !is_subject => Some(kind),
         _ => None,
     };

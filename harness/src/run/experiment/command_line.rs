@@ -9,12 +9,12 @@ use queuebench_reports::sweep::Axis;
 pub(crate) struct Flags(BTreeMap<String, Vec<String>>);
 
 impl Flags {
-    /// Gives a flag further values. Without any, it is a switch.
+    /// Appends `values` to the flag `name`. A flag that gets no values is kept as a switch.
     pub(crate) fn add(&mut self, name: &str, values: impl IntoIterator<Item = String>) {
         self.0.entry(name.to_owned()).or_default().extend(values);
     }
 
-    /// Replaces a flag's values. Without any, the flag is gone.
+    /// Replaces the values of the flag `name`. If `values` is empty, the flag is removed.
     pub(super) fn replace(&mut self, name: &str, values: impl IntoIterator<Item = impl ToString>) {
         self.remove(name);
         for value in values {
@@ -34,7 +34,7 @@ impl Flags {
         self.0.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Those of the flags that `names` lists, in its order. Each has a space in front.
+    /// Formats the flags that `names` lists and that are present, in the order of `names`. Each has a space in front.
     pub(super) fn words(&self, names: &[&str]) -> String {
         let mut words = String::new();
         for name in names {
@@ -50,19 +50,19 @@ impl Flags {
     }
 }
 
-/// A flag and its value, with a space in front.
+/// Formats a flag and its quoted value, with a space in front.
 pub(super) fn flag(name: &str, value: &str) -> String {
     format!(" --{name} {}", quoted(value))
 }
 
-/// The flags that sweep each axis over its entry of `lists`.
+/// Formats one `--sweep KEY=VALUES` for each axis (swept key). `lists` has the values of each axis.
 pub(super) fn sweep_flags(axes: &[Axis], lists: &[String]) -> String {
     axes.iter().zip(lists).map(|(axis, list)| flag("sweep", &format!("{}={list}", axis.key))).collect()
 }
 
 /// Quotes `text` as one shell word.
 pub(crate) fn quoted(text: &str) -> String {
-    // shlex would quote `consumers=1,2` and `10%`, for the sake of places in a script where no argument stands.
+    // shlex would quote even `consumers=1,2` and `10%`, although an argument needs no quotes for `=` or `%`.
     if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./,:=@%+".contains(c)) {
         return text.to_owned();
     }

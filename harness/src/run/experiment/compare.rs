@@ -15,7 +15,8 @@ use super::usage::Usage;
 /// The default load of a load test's store.
 pub(super) const TEST_STORE_PROFILE: &str = "kv-mixed";
 
-/// The built-in profile that suits the flags, for queues under no named profile.
+/// Chooses the built-in profile that suits the flags, for a comparison of queues that names no profile. Refuses an
+/// objective without a rate at which to judge it.
 pub(super) fn default_profile(load: &LoadOptions, has_objective: bool) -> Result<&'static str, Usage> {
     let swept_keys = load.swept_keys();
     let sweeps_work = swept_keys.iter().any(|key| key.rsplit('.').next() == Some("work"));
@@ -49,7 +50,7 @@ pub(super) fn refuse_flags_of_queues(load: &LoadOptions, compared: &str) -> Resu
     }))
 }
 
-/// Compares queues under the profile `name`.
+/// Drafts a comparison of queues under the profile `name`. Refuses a store, the cluster, and a profile for stores.
 pub(super) fn queues(
     backends: &[BackendName],
     name: &str,
@@ -76,7 +77,7 @@ pub(super) fn queues(
     Ok(Draft::rounds("queues", subjects, profile, command("queues", &backends, name, load)))
 }
 
-/// Compares stores under the profile `name`.
+/// Drafts a comparison of stores under the profile `name`. Refuses a backend that is not a store.
 pub(super) fn stores(
     backends: &[BackendName],
     name: &str,
@@ -92,7 +93,7 @@ pub(super) fn stores(
     Ok(Draft::rounds("kv", subjects, profile, command("kv", &backends, name, load)))
 }
 
-/// Compares the operations of a load test, or its stores and their rivals.
+/// Drafts a comparison of a load test's own operations, or of its own stores and the stores that it names as rivals.
 pub(super) fn functions(
     backends: &[BackendName],
     profile: Profile,
@@ -100,14 +101,15 @@ pub(super) fn functions(
 ) -> Result<Draft, Usage> {
     let compared = if has_test_store(backends) { "kv" } else { "operations" };
     let subjects = subjects_for(backends, &profile, durability)?;
-    // No command has the test's functions.
+    // The command is empty, because no command line can call the test's functions.
     Ok(Draft::rounds(compared, subjects, profile, String::new()))
 }
 
-/// Runs the profile `name` on the subjects that it names, or on the default subjects if it names none.
+/// Drafts a run of the profile `name` on the subjects that it names, or on the default subjects if it names none.
 pub(super) fn file(name: &str, profile: Profile, durability: Option<Durability>) -> Result<Draft, Usage> {
     let subjects = subjects_of(&profile, durability)?;
     let kinds: IndexSet<_> = subjects.iter().map(|subject| subject.backend.traits().compared).collect();
+    // A run of several kinds of system counts as a comparison of queues.
     let compared = if kinds.len() == 1 { kinds[0] } else { "queues" };
     Ok(Draft::rounds(compared, subjects, profile, format!("run {}", quoted(name))))
 }
@@ -117,7 +119,7 @@ pub(super) fn or_usual(named: &[BackendName], usual: &[Backend]) -> Vec<BackendN
     if named.is_empty() { usual.iter().copied().map(BackendName::from).collect() } else { named.to_vec() }
 }
 
-/// A subject for each backend, with the settings that the profile has for it.
+/// Makes a subject of each backend, with the settings that the profile has for it. Refuses a name that is given twice.
 pub(super) fn subjects_for(
     backends: &[BackendName],
     profile: &Profile,
@@ -129,6 +131,7 @@ pub(super) fn subjects_for(
         if subjects.iter().any(|earlier| earlier.name == *name) {
             return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)));
         }
+        // An operation or a store of a load test takes no settings from the profile.
         subjects.push(match SubjectRequest::of_function(backend) {
             Some(of_test) => of_test,
             None => SubjectRequest::new(name, profile, durability).map_err(Usage::new)?,
@@ -137,15 +140,17 @@ pub(super) fn subjects_for(
     Ok(subjects)
 }
 
-/// The value of `--backends`.
+/// Formats the backends as the value of `--backends`.
 pub(super) fn list(backends: &[BackendName]) -> String {
     let names: Vec<&str> = backends.iter().map(|backend| backend.name.as_str()).collect();
     names.join(",")
 }
 
+/// Returns the beginning of the `compare` command that repeats the run.
 fn command(compared: &str, backends: &[BackendName], profile_name: &str, load: &LoadOptions) -> String {
     let mut command = format!("compare {compared} --backends {}", list(backends));
-    // With a named profile, no flag would follow from the others.
+    // If flags describe the whole load, the command must not name the profile: defaults like `--partitions` follow from
+    // the other flags only without `--profile`.
     let has_flags = !load.flags(Scope::Load).is_empty() || !load.sweep.is_empty();
     if !(load.is_whole_load && has_flags) {
         command += &flag("profile", profile_name);

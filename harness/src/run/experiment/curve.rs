@@ -1,7 +1,7 @@
-//! The curve: the ladder of its rates, and the load of a climb.
+//! The curve, which measures each subject at rising rates: the ladder of those rates, and the load of a climb.
 //!
-//! A *climb* is a trial with several *steps*, each a phase at a higher rate. It ends when the subject is far behind.
-//! A *check* is a climb with one long step, at the highest rate that was kept.
+//! A *climb* is a trial with several *steps*, each a phase at a higher rate. It ends when the subject is far behind. A
+//! *check* is a climb with one long step, at the highest rate that the subject kept up with. A *hold* is a soak test.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PHASE: &str = "curve";
 
 /// The rates of one decade. Neighbours are at most a factor of 1.5 apart.
 const DIGITS: [f64; 7] = [1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0];
-/// Every subject gets these. It gets the others only where some subject ends.
+/// Every subject is measured at these coarse rates, and at the other rates only near the limit of some subject.
 const COARSE_DIGITS: [f64; 3] = [1.0, 2.0, 5.0];
 /// The ladder reaches from 1/s to 70 million.
 const DECADES: i32 = 8;
@@ -32,11 +32,11 @@ const FIRST_SHARE_OF_WORKERS: f64 = 0.2;
 const CHECK_LENGTH: Duration = Duration::from_secs(10);
 const STEP_MIN: Duration = Duration::from_secs(1);
 const STEP_MAX: Duration = Duration::from_secs(20);
-/// A service's work on a message is not known.
+/// The shortest step for a service, whose time for a message is not known.
 const STEP_OF_SERVICES: Duration = Duration::from_secs(5);
 /// A step lasts long enough for so many messages, so that an overload of 5 % leaves ten of them waiting.
 const STEP_MESSAGES_MIN: f64 = 200.0;
-/// It also lasts so many times as long as the work on a message. No message waits until all workers are busy.
+/// A step lasts at least this many times the work on a message, since no message waits until all workers are busy.
 const STEP_TURNS_MIN: u32 = 20;
 
 /// One rate of the ladder.
@@ -46,13 +46,13 @@ pub(crate) struct Rung {
     pub(crate) is_coarse: bool,
 }
 
-/// All rates, rising.
+/// Returns all rates that a curve may use, in rising order.
 pub(crate) fn ladder() -> impl DoubleEndedIterator<Item = Rung> {
-    // 1.5/s is left out.
+    // Only whole rates count, which leaves out 1.5/s.
     (0..DECADES).flat_map(decade).filter(|rung| rung.per_s.fract() == 0.0)
 }
 
-/// The rates from 10 to this `power` up to the next.
+/// Returns the ladder's rates from 10 to the `power` up to, but without, the next power of ten.
 fn decade(power: i32) -> [Rung; DIGITS.len()] {
     DIGITS.map(|digit| Rung { per_s: digit * 10_f64.powi(power), is_coarse: COARSE_DIGITS.contains(&digit) })
 }
@@ -74,7 +74,8 @@ pub(crate) struct CurveTask {
 }
 
 impl CurveTask {
-    /// The curve with the messages of the profile's typical phase. `None` for a profile without phases.
+    /// Plans a curve that sends the messages of the profile's typical phase: the first measured one, preferably an open
+    /// one. Returns `None` for a profile without phases.
     pub(crate) fn for_profile(profile: &Profile) -> Option<Self> {
         let typical = typical_phase(profile)?;
         let phase = Phase {
@@ -95,7 +96,8 @@ impl CurveTask {
         Some(Self { first_per_s: first_rate_per_s(profile, &phase), phase, step })
     }
 
-    /// Makes the steps long enough to show whether these services keep up. A group's commits may be 5 s apart.
+    /// Makes the steps long enough to show whether the services among `subjects` keep up. A service whose progress
+    /// shows only in its group's commits gets the longest step, since commits may be 5 s apart.
     pub(super) fn fit_to_services(mut self, subjects: &[SubjectRequest]) -> Self {
         for service in subjects.iter().filter_map(SubjectRequest::service) {
             let is_seen_by_commits = service.results.is_none() && service.terms().commits;
@@ -109,17 +111,17 @@ impl CurveTask {
         &self.phase
     }
 
-    /// The length of a step at this rate.
+    /// Returns the length of a step at this rate. At a low rate it is longer, so that the step has enough messages.
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
         Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
     }
 
-    /// The load of a check at this rate.
+    /// Returns the profile of a check: a single step at this rate, at least `CHECK_LENGTH` long.
     pub(crate) fn check(&self, base: &Profile, per_s: f64) -> Profile {
         Self { step: self.step.max(CHECK_LENGTH), ..self.clone() }.climb(base, &[per_s])
     }
 
-    /// The load of a climb through these rates, of which there is at least one.
+    /// Returns the profile of a climb: a warm-up, then one step for each of `rates_per_s`, which must not be empty.
     pub(crate) fn climb(&self, base: &Profile, rates_per_s: &[f64]) -> Profile {
         let mut profile =
             with_only_phase(&settled(base), self.phase.clone(), Some(rates_per_s[0]), self.step);
@@ -133,7 +135,8 @@ impl CurveTask {
                 ..like.clone()
             });
         }
-        // The last step may be three times too fast.
+        // The last step may send three times what the subject can take, and that backlog must drain. The first step is
+        // the longest.
         profile.drain_deadline.0 = profile.drain_deadline.0.max(self.step_at(rates_per_s[0]) * 4);
         profile.drain_before_each_phase();
         profile.stop_when_behind = profile.shards == 1;
@@ -141,7 +144,9 @@ impl CurveTask {
     }
 }
 
-/// Where a curve begins: at the lowest rate at which the profile itself sends the messages of `step`, unless that is too high.
+/// Chooses the rate at which a curve begins: the lowest at which the profile itself sends the messages of `step`. That
+/// rate is capped by `FIRST_MAX_PER_S` and by a share of what the workers can finish, and rounded down to a coarse
+/// rate.
 fn first_rate_per_s(profile: &Profile, step: &Phase) -> f64 {
     let own_rates = profile.phases.iter().filter_map(|phase| rate_if_like_step(phase, step));
     let mut first_per_s = own_rates.reduce(f64::min).unwrap_or(FIRST_PER_S).min(FIRST_MAX_PER_S);
@@ -151,9 +156,11 @@ fn first_rate_per_s(profile: &Profile, step: &Phase) -> f64 {
     coarse_up_to(first_per_s)
 }
 
-/// The rate of a measured phase that differs from `step` only in its name, length and constant rate.
+/// Returns the constant rate of `phase` if the phase sends as `step` does, apart from its name, length and rate.
+/// Returns `None` for any other phase.
 fn rate_if_like_step(phase: &Phase, step: &Phase) -> Option<f64> {
     let Some(RateShape::Constant(rate)) = phase.rate else { return None };
+    // Overwrites the fields that may differ, so that `==` compares all the others.
     let as_step = Phase {
         name: PHASE.to_owned(),
         rate: step.rate.clone(),
@@ -175,7 +182,8 @@ pub(crate) fn steps_of(climb: &Profile) -> Vec<(&str, f64)> {
     steps
 }
 
-/// The profile with the consumers that its typical phase has, and without its events.
+/// Returns a copy of the profile without faults and events, which has the number of consumers of its typical phase
+/// throughout.
 pub(crate) fn settled(profile: &Profile) -> Profile {
     let mut settled = profile.clone();
     if let Some(phase) = typical_phase(profile) {

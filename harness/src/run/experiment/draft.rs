@@ -20,7 +20,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Asks for the profile's trials, round by round.
+    /// Makes the draft of a run that sends the profile's trials in rounds. A round is one trial of each subject.
     pub(super) fn rounds(
         compared: &'static str,
         subjects: Vec<SubjectRequest>,

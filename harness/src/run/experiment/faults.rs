@@ -1,4 +1,5 @@
-//! Checks that this machine can inject a profile's faults, and that a subject can get each of them.
+//! Checks that this machine can inject a profile's faults, and that each fault hits at least one subject (system under
+//! test).
 
 use queuebench_harness::profile::{FaultTarget, Profile, ScheduledFault};
 use queuebench_harness::subject::{Backend, Deployment, Part, Replicas, SubjectRequest};
@@ -40,6 +41,7 @@ pub(crate) struct Target {
     states_durability: bool,
 }
 
+/// Returns the subject's servers that a fault could hit, with one entry for each kind of server or child.
 pub(crate) fn targets(subject: &SubjectRequest) -> Vec<Target> {
     subject.parts().into_iter().map(Target::from_part).collect()
 }
@@ -59,13 +61,14 @@ impl Target {
         fault.victims(self.server, self.deployment.replicas.into(), self.child.as_deref()) > 0
     }
 
-    /// Whether the run starts these servers itself. An image or a program outweighs the address of a flag or a variable.
+    /// Whether the run starts these servers itself. It does not if the subject has the key `at`. If the subject names
+    /// an image or a program, it does, even if `--at` or a variable gives an address for this kind of server.
     pub(super) fn is_started(&self, sources: &Sources) -> bool {
         let Deployment { at, image, program, .. } = &self.deployment;
         at.is_none() && (image.is_some() || program.is_some() || !sources.is_external(self.server))
     }
 
-    /// The releases that these servers go through.
+    /// Returns the releases to which the upgrades in `timeline` take these servers, in order of time.
     pub(crate) fn upgrade_path(&self, timeline: &[ScheduledFault]) -> Result<Vec<Release>, String> {
         let first = Release::asked(self.server, &self.deployment.setup);
         upgrade_path(&first, timeline.iter().filter(|fault| self.is_hit_by(fault)))
@@ -83,7 +86,8 @@ pub(crate) fn upgrade_path<'a>(
         .path(faults.into_iter().filter_map(|fault| Some((fault.release()?, fault.server_settings.as_ref()))))
 }
 
-/// Whether it hits a client or a node that each trial of the subject starts. A test's own fault may hit anything.
+/// Whether the fault hits a process that each trial of the subject starts itself: a client, or a node of the cluster. A
+/// load test's own fault may hit anything, so it always counts.
 pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectRequest) -> bool {
     if fault.is_own() {
         return true;
@@ -91,11 +95,13 @@ pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectReques
     if fault.hits_client() {
         return Victim::is_possible(subject.backend) || subject.backend.traits().runs_commands;
     }
+    // A cluster's nodes get no upgrade, and belong to no child of a composite.
     let is_plain = fault.release().is_none() && fault.child.is_none();
     subject.backend == Backend::Cluster && is_plain && fault.member().is_some()
 }
 
-/// Refuses a run that would pass without a fault that it asks for, and an upgrade that cannot be done.
+/// Refuses a fault that would hit no subject, since the run would then pass without it. Also refuses an upgrade that
+/// cannot be done.
 pub(super) fn check_targets(points: &[Point], sources: &Sources) -> Result<(), Usage> {
     // A sweep may change a fault or a subject, so one point that gets the fault is enough.
     let mut asked: Vec<AskedFault> = Vec::new();
@@ -163,7 +169,7 @@ fn check_upgrades(profile: &Profile, started: &[Target]) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Says why the subject does not get the fault.
+/// Returns a clause for an error message that says why the fault does not hit the subject.
 fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, sources: &Sources, names: &Names) -> String {
     let name = &subject.name;
     let targets = targets(subject);
@@ -182,6 +188,7 @@ fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, sources: &Source
             "the server of {name} runs already, and the run breaks only those that it starts; leave out --at, or cause the fault yourself while a load without faults runs"
         )
     } else if targets.iter().all(|target| fault.victims(target.server, 3, target.child.as_deref()) == 0) {
+        // The fault would hit nothing even with 3 replicas, so more replicas would not help.
         format!("it is not meant for the server of {name}")
     } else if subject.backend.takes_replicas() {
         format!("{name} has too few servers, so add {} 3", names.replicas)

@@ -73,7 +73,8 @@ impl<'a> Writer<'a> {
         self.write(&place, &point.profile, &point.subjects, &self.repeat.point)
     }
 
-    /// Writes the profile of the whole run, after those of its points. Returns what the user should know of the folder.
+    /// Writes the profile of the whole run. Call it after `write_point` for each point. Returns notes for the user on
+    /// which payload and trace files the folder holds.
     pub(crate) fn finish(
         mut self,
         profile: &Profile,
@@ -90,7 +91,7 @@ impl<'a> Writer<'a> {
         Ok(self.inputs.remarks())
     }
 
-    /// The list of an axis's values, with the name of its copy for each file.
+    /// Joins the values of a swept key with commas. A value that names a file is changed to name the file's copy.
     fn swept_values(&self, axis: &Axis) -> String {
         let mut values = Vec::new();
         for value in &axis.values {
@@ -99,7 +100,8 @@ impl<'a> Writer<'a> {
         values.join(",")
     }
 
-    /// A swept value with the name of its file's copy; `None` if it names no file that has one.
+    /// Rewrites a swept value so that it names the copy of its file. Returns `None` if it names no file that was
+    /// copied.
     fn value_with_copy(&self, key: &str, value: &str) -> Option<String> {
         let path = Path::new(value.trim_matches(['"', '\'']));
         match key.rsplit('.').next()? {
@@ -109,7 +111,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A value like `{ kind = "file", path = "order.json" }`, with the name of the file's copy.
+    /// Rewrites a value like `{ kind = "file", path = "order.json" }` so that `path` names the file's copy. Returns
+    /// `None` for any other value, and for a file without a copy.
     fn table_with_copy(&self, value: &str) -> Option<String> {
         let mut table: toml::Value = value.parse().ok()?;
         let path = table.get_mut("path")?;
@@ -125,10 +128,12 @@ impl<'a> Writer<'a> {
         subjects: &[SubjectRequest],
         command: &str,
     ) -> anyhow::Result<()> {
+        // This must come before `copy_inputs`, which would otherwise copy a file of messages that holds a credential.
         self.inputs.withhold_credentials(profile);
         let mut profile = profile.clone().with_absolute_paths();
         profile.mask_credentials(secrets::HIDDEN);
         let about_inputs = self.copy_inputs(place, &mut profile)?;
+        // The folder has neither the baseline nor a load test's functions, so the gates and faults that need them go.
         profile.gates.retain(|gate| !needs_baseline(gate));
         let has_own_faults = profile.faults.iter().any(|fault| fault.is_own());
         profile.faults.retain(|fault| !fault.is_own());
@@ -155,8 +160,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Gives the profile a table for each subject that is not a test's own code. Returns the files that those tables name, and
-    /// that the folder lacks.
+    /// Replaces the profile's subjects by a table for each of `subjects` that is not a load test's own code. Returns
+    /// the files that those tables name and that the folder lacks.
     fn replace_subjects(
         &mut self,
         place: &Place<'_>,
@@ -196,7 +201,8 @@ impl<'a> Writer<'a> {
         Ok(sentences)
     }
 
-    /// The subject's table, which names the copies of its own and its children's `server_file`.
+    /// Returns the subject's table without secrets. Copies the `server_file` of the subject and of its children into
+    /// the folder, and makes the table name the copies.
     fn table_of(
         &mut self,
         place: &Place<'_>,
@@ -204,7 +210,7 @@ impl<'a> Writer<'a> {
         subject: &SubjectRequest,
     ) -> anyhow::Result<toml::Table> {
         let mut table = without_secrets(subject)?;
-        // Two names may have one plain form.
+        // The number keeps apart two subjects whose names give the same file name.
         let stem = format!("servers/{number}-{}", subject.plain_name());
         if let Some(name) = self.copy_server_file(place, subject, format!("{stem}.conf"))? {
             table.insert(SERVER_FILE.to_owned(), name.into());
@@ -218,8 +224,8 @@ impl<'a> Writer<'a> {
         Ok(table)
     }
 
-    /// Writes what the server gets of the subject's `server_file` and its includes, and returns `name` if there is such a
-    /// file. The copy has no log-ins, addresses and paths.
+    /// Writes the settings that the server takes from the subject's `server_file` and its includes to the file `name`,
+    /// without log-ins, addresses and paths. Returns `name`, or `None` if the subject has no such file.
     fn copy_server_file(
         &mut self,
         place: &Place<'_>,
@@ -237,7 +243,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The first comments of a profile.
+/// Returns the comment lines with which a written profile begins, which say how to repeat the run.
 fn how_to_repeat(subjects: &[SubjectRequest], command: &str) -> Vec<String> {
     if subjects.iter().any(|subject| subject.backend.traits().is_test_code) {
         vec![
@@ -254,7 +260,7 @@ fn without_secrets(subject: &SubjectRequest) -> anyhow::Result<toml::Table> {
     let mut settings = serde_json::to_value(&subject.overrides)?;
     secrets::hide(&mut settings);
     let mut table: toml::Table = serde_json::from_value(settings)?;
-    // The consent was given for this run only.
+    // The user's `--allow-harm` was given for this run only, and must not pass to whoever repeats it.
     table.remove(Deployment::ALLOW_HARM);
     if subject.name != subject.backend.name() {
         table.insert("backend".to_owned(), subject.backend.name().into());

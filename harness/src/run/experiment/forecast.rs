@@ -1,6 +1,7 @@
 //! Warns before a run of the loads that cannot fit this machine. It counts payloads only, and so errs on the low side.
 //!
-//! Kafka and NATS keep every message of a trial, and the other brokers only a backlog. Each replica counts, uncompressed.
+//! Kafka and NATS keep every message of a trial, and the other brokers only a backlog. Each replica counts,
+//! uncompressed.
 
 use std::path::Path;
 
@@ -18,7 +19,8 @@ use super::servers::Sources;
 /// A closed phase is mentioned if it would fill the space at a rate below this one.
 const LIKELY_RATE_PER_S: f64 = 1e6;
 
-/// One sentence for each load of a subject that may end at the reserve.
+/// Returns a warning for each load of a subject that may fill this machine's disk or memory up to the reserve that a
+/// run leaves free. A load ends early there.
 pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
     let mut warnings = IndexSet::new();
     for point in &experiment.points {
@@ -31,10 +33,12 @@ pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
     warnings.into_iter().collect()
 }
 
+/// Whether the run starts at least one of the subject's servers itself, on this machine.
 fn is_started_here(sources: &Sources, subject: &SubjectRequest) -> bool {
     subject.parts().iter().any(|part| part.deployment.at.is_none() && !sources.is_external(part.server))
 }
 
+/// Returns a warning for the subject's trial and one for its soak test, each only if its messages may not fit.
 fn warnings_of_subject(point: &Point, subject: &SubjectRequest, data_dir: Option<&Path>) -> Vec<String> {
     let abilities = subject.abilities(&point.profile);
     let Some((space, room)) = tightest(data_dir, abilities.stores_in_memory) else { return Vec::new() };
@@ -62,7 +66,8 @@ fn soak_test(point: &Point, subject: &SubjectRequest) -> Option<Profile> {
     Some(hold_profile(&point.profile, point.held_phase()?, None, *length))
 }
 
-/// The space that a server's messages fill first, with the bytes above its reserve.
+/// Returns the disk or memory that a server's messages would fill first, and its free bytes above the reserve. Returns
+/// `None` if no size is known.
 fn tightest(data_dir: Option<&Path>, stores_in_memory: bool) -> Option<(Space, f64)> {
     let is_in_memory =
         stores_in_memory || data_dir.and_then(Storage::holding).is_some_and(|storage| storage.is_memory);
@@ -73,20 +78,23 @@ fn tightest(data_dir: Option<&Path>, stores_in_memory: bool) -> Option<(Space, f
     usable.min_by_key(|(_, bytes)| *bytes).map(|(space, bytes)| (space, bytes as f64))
 }
 
-/// How `copies` of what a load leaves on its server exceed `room`, if they do.
+/// Says how the messages that `load` leaves on a server exceed `room` bytes, as the middle of a sentence. Returns
+/// `None` if they fit. `copies` is the number of replicas, and `keeps_processed` says that the server keeps consumed
+/// messages too.
 fn excess(load: &Profile, keeps_processed: bool, copies: f64, room: f64) -> Option<String> {
     // A phase with consumers empties a server that does not keep what was processed.
     let mut stretches = load.phases.split(|phase| !keeps_processed && load.consumes_in(phase));
     stretches.find_map(|phases| excess_of_phases(load, phases, copies, room))
 }
 
-/// The same for phases in a row, all of whose messages stay on the server.
+/// Says how the messages of consecutive `phases`, which all stay on the server, exceed `room` bytes. Returns `None` if
+/// they fit at any likely rate.
 fn excess_of_phases(load: &Profile, phases: &[Phase], copies: f64, room: f64) -> Option<String> {
     let planned_bytes = copies * phases.iter().filter_map(|phase| load.planned_bytes(phase)).sum::<f64>();
     if planned_bytes > room {
         return Some(format!("does not fit: it keeps at least {}", rough_size(planned_bytes)));
     }
-    // A closed phase has no planned rate. So this finds the rate at which the closed phases fill the rest.
+    // A closed phase has no planned rate. So this finds the rate at which closed phases fill the remaining room.
     let mut bytes_at_one_per_s = 0.0;
     for phase in phases.iter().filter(|phase| phase.model == Model::Closed) {
         if let Some(bytes) = load.message_bytes(phase) {

@@ -48,7 +48,7 @@ impl GateOptions {
         Ok(gates)
     }
 
-    /// The files that [`read`](Self::read) needs.
+    /// Returns the files of the baseline that `read` needs, so that `--on` can send them to another machine.
     pub(super) fn files(&self) -> Vec<PathBuf> {
         match &self.baseline {
             Some(folder) if folder.is_dir() => vec![folder.join(RECORD_FILE)],
@@ -58,6 +58,7 @@ impl GateOptions {
     }
 }
 
+/// Reads the record of the run at `path`. Refuses a sweep, since only one of its points can be a baseline.
 fn read_baseline(path: &Path) -> Result<Run, Usage> {
     if RunFolder::open(path).is_ok_and(|folder| is_sweep(&folder)) {
         return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
@@ -70,7 +71,7 @@ pub(crate) fn needs_baseline(gate: &str) -> bool {
     gate.parse::<Gate>().is_ok_and(|gate| gate.needs_baseline())
 }
 
-/// The error for a `sweep` that was given to `what`, a flag that takes one run.
+/// Makes the error for the folder of a `sweep` that was given to `what`, a flag that takes a single run.
 pub(crate) fn needs_a_point(what: &str, sweep: &Path) -> Usage {
     let path = sweep.display();
     Usage::new(format!(

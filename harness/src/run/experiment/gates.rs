@@ -1,4 +1,5 @@
-//! The gates that a finished run must pass.
+//! The gates that a finished run must pass. A gate is a condition on the run's figures. It may compare them with those
+//! of an earlier run, the baseline.
 
 use queuebench_reports::gate::{self, Gate, GateError, GateResult};
 use queuebench_reports::record::{self, Environment};
@@ -19,7 +20,7 @@ impl Gates {
         self.gates.is_empty()
     }
 
-    /// The first gate that compares with a baseline, if there is no baseline.
+    /// Returns the first gate that needs a baseline although none was given; `None` if nothing is lacking.
     pub(super) fn lacking_baseline(&self) -> Option<&Gate> {
         self.gates.iter().find(|gate| gate.needs_baseline() && self.baseline.is_none())
     }
@@ -46,6 +47,7 @@ impl Gates {
         environment: &Environment,
     ) -> Result<(), GateError> {
         let Some(baseline) = self.baseline.as_ref().map(Run::decode) else { return Ok(()) };
+        // Stands in for the run that has not happened yet: the baseline, with this load and this machine.
         let to_come = Run {
             profile: profile.clone().into(),
             environment: environment.clone(),
@@ -55,7 +57,7 @@ impl Gates {
         self.check_same(&to_come, Some(&baseline))
     }
 
-    /// Refuses a baseline that differs from the run, if a gate needs one that does not.
+    /// Refuses a baseline that was measured under other conditions than `run`, if any gate needs a comparable baseline.
     fn check_same(&self, run: &Run, baseline: Option<&Run>) -> Result<(), GateError> {
         let compares = self.gates.iter().any(Gate::needs_comparable_baseline);
         if compares && let Some(baseline) = baseline {
@@ -67,8 +69,8 @@ impl Gates {
         Ok(())
     }
 
-    /// Says which gates are probably not what the user means, or cannot decide. `trials` is `None` if the run adds trials as
-    /// needed.
+    /// Returns a warning for each gate that probably points the wrong way, or that cannot be decided against the
+    /// baseline. `trials` is the number of trials of each subject, or `None` if the run adds trials as needed.
     pub(crate) fn warnings(&self, trials: Option<usize>) -> Vec<String> {
         let baseline = self.baseline.as_ref().map(Run::decode);
         let mut warnings = Vec::new();
@@ -81,7 +83,8 @@ impl Gates {
         warnings
     }
 
-    /// The results against the baseline that more trials may decide. The run's statistics must be filled in.
+    /// Returns the results of gates against the baseline that are undecided, and that more trials may decide. The run's
+    /// statistics must be filled in.
     pub(crate) fn open_results(&self, run: &Run) -> Vec<GateResult> {
         match &self.baseline {
             Some(baseline) => gate::open_results(&self.gates, run, &Run::decode(baseline)),
@@ -99,12 +102,15 @@ impl Gates {
         if self.is_empty() { Ok(Vec::new()) } else { run.judge_with(|run| self.judge_run(run)) }
     }
 
+    /// Evaluates the gates on a decoded run, stores the results and the verdict in it, and returns the results. An
+    /// error means that a gate or the baseline does not fit the run, which is then stored as failed.
     pub(crate) fn judge_run(&self, run: &mut Run) -> Result<Vec<GateResult>, GateError> {
         if self.is_empty() {
             return Ok(Vec::new());
         }
         let baseline = self.baseline.as_ref().map(Run::decode);
         if let Some(baseline) = &baseline {
+            // Adds a warning to the run if the baseline was paced in another way.
             run.compare_pacing(baseline);
         }
         let judged = self

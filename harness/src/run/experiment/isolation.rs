@@ -11,13 +11,15 @@ use super::usage::Usage;
 use crate::victim::Victim;
 
 impl Experiment {
-    /// What cannot run on threads, if anything.
+    /// Names the part of the experiment that cannot run on threads, for an error message. Returns `None` if all of it
+    /// can.
     pub(crate) fn needs_trial_processes(&self) -> Option<String> {
         for Point { profile, subjects, .. } in &self.points {
             if profile.shards > 1 {
                 return Some("each shard".to_owned());
             }
-            // goose installs a logger and a signal handler.
+            // Simulated users run on the goose crate, which installs a logger and a signal handler for the whole
+            // process.
             if !profile.users.is_empty() {
                 return Some("a load of users".to_owned());
             }
@@ -28,7 +30,8 @@ impl Experiment {
         None
     }
 
-    /// What needs this program as a further process beside the trials, if anything.
+    /// Names the server or client for which this program must be started again beside the trials, for an error message.
+    /// Returns `None` if there is none.
     fn needs_other_processes(&self) -> Option<String> {
         for Point { profile, subjects, .. } in &self.points {
             if let Some(ours) = subjects.iter().find(|subject| self.starts_own_server(subject)) {
@@ -54,14 +57,14 @@ impl Experiment {
         }
     }
 
-    /// Whether a server of the subject is this program.
+    /// Whether the run starts this very program as a server or node of the subject.
     fn starts_own_server(&self, subject: &SubjectRequest) -> bool {
         let Deployment { at, program, .. } = Deployment::from_request(subject);
         let is_given = at.is_some() || program.is_some() || self.sources.is_external(Server::Kv);
         subject.backend.has_own_processes() || (subject.backend == Backend::Kv && !is_given)
     }
 
-    /// Makes this the experiment of a library's caller, and notes what the reader of its report should know.
+    /// Sets where the trials of a load test run, and adds the warnings that its report needs. It runs nothing.
     pub(crate) fn run_for_caller(&mut self, isolation: Isolation) {
         self.isolation = isolation;
         if option_env!("QUEUEBENCH_UNOPTIMISED").is_some() {

@@ -31,7 +31,8 @@ impl Key {
         Self { place, path: path.iter().map(|part| (*part).to_owned()).collect() }
     }
 
-    /// Reads a dotted key like `phase.steady.rate`, `subjects.kafka.linger_ms`, `kafka.linger_ms` or `consumers`.
+    /// Finds the place and the path that a dotted key means, like `phase.steady.rate`, `subjects.kafka.linger_ms`,
+    /// `kafka.linger_ms` or `consumers`. The error tells the user what is wrong with the key.
     pub(super) fn find(text: &str, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
         let parts = split_key(text, subjects);
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
@@ -51,6 +52,7 @@ impl Key {
             }
             ["subjects", name, _, ..] => Self::in_subject(name, &parts[2..], subjects),
             ["subjects", ..] => Err("want subjects.NAME.KEY".to_owned()),
+            // A backend's name counts even if the run lacks that backend, so that the error can say so.
             [name, _, ..]
                 if !find_subjects(name, subjects).is_empty() || name.parse::<BackendName>().is_ok() =>
             {
@@ -60,6 +62,7 @@ impl Key {
         }
     }
 
+    /// Returns the key `path` in the settings of the subjects that `name` means. Fails if the run has no such subject.
     fn in_subject(name: &str, path: &[&str], subjects: &[SubjectRequest]) -> Result<Self, String> {
         let indices = find_subjects(name, subjects);
         if indices.is_empty() {
@@ -68,8 +71,8 @@ impl Key {
         Ok(Self::new(Place::Subjects(indices), path))
     }
 
-    /// A key without its table's name is the first that exists of: a key of the profile, of `[workload]`, of `[consumer]`, of
-    /// the phases, of the subjects.
+    /// Finds a key that was given without its table's name. It looks, in this order, at the top of the profile, in
+    /// `[workload]`, in `[consumer]`, in the phases and in the subjects' settings.
     fn in_any_table(path: &[&str], profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
         let name = path[0];
         if ProfileSection::Top.has_key(name) {
@@ -95,7 +98,7 @@ impl Key {
         Ok(Self::new(Place::Subjects(takers), path))
     }
 
-    /// Whether one of the two would overwrite the other.
+    /// Whether setting one of the two keys would overwrite the other.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let shares_place = match (&self.place, &other.place) {
             (Place::Profile, Place::Profile) => true,
@@ -108,7 +111,7 @@ impl Key {
         shares_place && (self.path.starts_with(&other.path) || other.path.starts_with(&self.path))
     }
 
-    /// Whether it changes what the subject at `index` gets. A key of the profile does so for all.
+    /// Whether the key changes anything for the subject at `index`. A key of the profile does so for every subject.
     pub(super) fn reaches_subject(&self, index: usize) -> bool {
         match &self.place {
             Place::Subjects(indices) => indices.contains(&index),
@@ -116,7 +119,7 @@ impl Key {
         }
     }
 
-    /// Its full name in each table that it is set in, separated by commas.
+    /// Returns the key's full name in each table that it is set in, separated by commas.
     pub(super) fn full_names(&self, profile: &Profile, subjects: &[SubjectRequest]) -> String {
         let path = self.path.join(".");
         let names: Vec<String> = match &self.place {
@@ -134,7 +137,8 @@ impl Key {
         names.join(", ")
     }
 
-    /// Sets the key: writes the profile as TOML, changes that, and reads it back. So the key takes what it takes in a file.
+    /// Sets the key to `value`. It writes the profile as TOML, changes that, and reads it back, so the key accepts the
+    /// same values as in a file. A subject's key goes into its overrides, which are checked later.
     pub(super) fn set(
         &self,
         value: &Value,
@@ -162,6 +166,7 @@ impl Key {
         }
         let mut changed: Profile =
             table.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
+        // Keeps what was already read of the file of messages, which the way through TOML has dropped.
         changed.share_outline_of(profile);
         *profile = changed;
         Ok(())
@@ -173,8 +178,8 @@ pub(super) fn is_key_of_fault(text: &str) -> bool {
     split_key(text, &[])[0] == "fault"
 }
 
-/// Splits a key at its dots into at least one part. The name of a subject like `nats@2.11.3` stays whole, and so does that of a
-/// server's setting.
+/// Splits a key at its dots into at least one part. A subject's name like `nats@2.11.3` stays whole, and so does the
+/// name of a setting below `server_settings`.
 fn split_key(text: &str, subjects: &[SubjectRequest]) -> Vec<String> {
     let mut parts = Vec::new();
     let mut rest = text;
@@ -194,7 +199,8 @@ fn split_key(text: &str, subjects: &[SubjectRequest]) -> Vec<String> {
     parts
 }
 
-/// The longest name like `nats@2.11.3` of a subject that the key begins with, and the rest of the key.
+/// If the key begins with a subject's name that has a release, like `nats@2.11.3`, returns the longest such name and
+/// the rest of the key.
 fn strip_name_with_release<'t>(text: &'t str, subjects: &'t [SubjectRequest]) -> Option<(&'t str, &'t str)> {
     let text = text.strip_prefix("subjects.").unwrap_or(text);
     let names = subjects.iter().map(|subject| subject.name.as_str()).filter(|name| name.contains('@'));
@@ -237,7 +243,7 @@ fn put(table: &mut Table, path: &[String], value: &Value) -> Result<(), String> 
         return put(inner, below, value);
     }
     match entry {
-        // A size alone keeps the kind of payload.
+        // A plain size for a payload that is a table changes only its `size`, and keeps its `kind`.
         Value::Table(payload) if name == "payload" && payload.contains_key("kind") && !value.is_table() => {
             payload.insert("size".to_owned(), value.clone());
         }
@@ -246,7 +252,8 @@ fn put(table: &mut Table, path: &[String], value: &Value) -> Result<(), String> 
     Ok(())
 }
 
-/// A phase's own `payload` or `keys` would hide those of the workload, so it gets the new value too.
+/// If `path` is in the workload's `payload` or `keys`, sets `value` also in each phase that has its own `payload` or
+/// `keys`, which would otherwise hide the change.
 fn put_into_own_copies_of_phases(profile: &mut Table, path: &[String], value: &Value) -> Result<(), String> {
     let [table, name, ..] = path else { return Ok(()) };
     if table != "workload" || !["payload", "keys"].contains(&name.as_str()) {
@@ -261,7 +268,8 @@ fn put_into_own_copies_of_phases(profile: &mut Table, path: &[String], value: &V
     Ok(())
 }
 
-/// The index of a list's element, by its name or by its number from 1.
+/// Returns the index of the element that `name` means in the profile's `list`, such as `phase`. `name` is the element's
+/// name, or its number counted from 1.
 fn find_element(profile: &Profile, list: &str, name: &str) -> Result<usize, String> {
     let profile = serde_json::to_value(profile).map_err(|error| error.to_string())?;
     let elements = profile[list].as_array().ok_or_else(|| format!("the profile has no {list}"))?;
@@ -278,7 +286,8 @@ fn find_element(profile: &Profile, list: &str, name: &str) -> Result<usize, Stri
     }
 }
 
-/// The phases that a key without a phase's name is for.
+/// Returns the indices of the phases that `key` applies to when the user names no phase: the open ones for a rate, the
+/// closed ones for `in_flight`, and otherwise the measured ones. Fails if none of those phases is measured.
 fn phases_for(key: &str, profile: &Profile) -> Result<Vec<usize>, String> {
     let (kind, is_meant): (_, fn(&Phase) -> bool) = match key {
         "rate" | "arrivals" => ("open", |phase| phase.model == Model::Open),

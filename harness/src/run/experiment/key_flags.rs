@@ -1,7 +1,7 @@
 //! The flags that set the profile's key of the same name.
 //!
-//! An entry of [`KEY_FLAGS`] is all that such a flag needs. The command line, its help, `LoadTest::flags` and the command that
-//! repeats a run all read this table.
+//! An entry of [`KEY_FLAGS`] is all that such a flag needs. The command line, its help, `LoadTest::flags` and the
+//! command that repeats a run all read this table.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -23,8 +23,8 @@ pub(crate) struct KeyFlag {
     pub(crate) scope: Scope,
     /// Every flag is for queues. These systems take it too.
     pub(crate) also_for: &'static [SystemKind],
-    /// Whether the key counts as this flag when it is swept, or set by its full name. The same defaults and the same name of
-    /// the load then follow from it.
+    /// Whether the key counts as this flag when it is swept, or set by its full name. The same defaults and the same
+    /// name of the load then follow from it.
     pub(super) follows_key: bool,
 }
 
@@ -61,8 +61,8 @@ const COUNT: KeyFlag = KeyFlag {
     follows_key: true,
 };
 
-/// The order is that of the help. The name of a load depends on it, and `runs --profile` finds stored runs by that name. So
-/// the flags that are here keep their order.
+/// The order is that of the help. The name of a load depends on it, and `runs --profile` finds stored runs by that
+/// name. So the flags that are here keep their order.
 pub(crate) const KEY_FLAGS: &[KeyFlag] = &[
     KeyFlag {
         key: "rate",
@@ -166,13 +166,13 @@ impl KeyFlag {
         KEY_FLAGS.iter().filter(move |flag| flag.scope == scope)
     }
 
-    /// Whether it describes something that the load of such a system lacks.
+    /// Whether the flag describes something that the load of this kind of system lacks, such as consumers for a store.
     pub(crate) fn is_useless_for(&self, kind: SystemKind) -> bool {
         self.scope == Scope::Load && !self.also_for.contains(&kind)
     }
 }
 
-/// Reads a rate, a size or a duration.
+/// Parses a rate, a size or a duration, and returns it as a string in the spelling of a profile.
 pub(crate) fn quantity<T: FromStr<Err: Display> + Display>(text: &str) -> Result<Value, String> {
     match text.parse::<T>() {
         Ok(quantity) => Ok(Value::String(quantity.to_string())),
@@ -187,6 +187,7 @@ fn count<const MIN: u16, const MAX: u16>(text: &str) -> Result<Value, String> {
     }
 }
 
+/// Returns `count` if it is in `range`, and otherwise a message for the user.
 pub(crate) fn within<T: PartialOrd + Display>(count: T, range: &RangeInclusive<T>) -> Result<T, String> {
     if range.contains(&count) {
         Ok(count)

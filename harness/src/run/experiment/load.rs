@@ -55,7 +55,7 @@ impl LoadOptions {
         self.assignments.retain(|known| known.key != key);
     }
 
-    /// What a flag or a method sets this key to.
+    /// Returns the assignment of a flag or a method to this key, if there is one. Those of `--set` do not count.
     pub(super) fn get(&self, key: &str) -> Option<&Assignment> {
         self.assignments.iter().find(|known| known.key == key)
     }
@@ -64,6 +64,7 @@ impl LoadOptions {
         self.get(key).is_some()
     }
 
+    /// Parses the value that a flag or a method gives this key. Returns `None` if there is none, or if it is no `T`.
     pub(super) fn value<T: FromStr>(&self, key: &str) -> Option<T> {
         self.get(key)?.text.parse().ok()
     }
@@ -78,12 +79,12 @@ impl LoadOptions {
         KeyFlag::in_scope(scope).filter_map(|flag| self.get(flag.key)).cloned().collect()
     }
 
-    /// The assignments that only a method of `LoadTest` makes.
+    /// Returns the assignments to keys that have no flag, which only a method of `LoadTest` makes.
     pub(super) fn without_flag(&self) -> Vec<Assignment> {
         self.assignments.iter().filter(|it| KeyFlag::named(&it.key).is_none()).cloned().collect()
     }
 
-    /// The first flag that would have no effect on such a system.
+    /// Returns the first given flag that would have no effect on this kind of system, if there is one.
     pub(crate) fn useless_for(&self, kind: SystemKind) -> Option<&Assignment> {
         let mut useless = KeyFlag::in_scope(Scope::Load).filter(|flag| flag.is_useless_for(kind));
         useless.find_map(|flag| self.get(flag.key))
@@ -94,8 +95,8 @@ impl LoadOptions {
         self.sweep.iter().filter_map(|text| text.split_once('=')).map(|(key, _)| key.trim()).collect()
     }
 
-    /// Checks the form of each `--set`. Turns `--set rate=500/s` into `--rate 500/s`, so that the same profile and defaults
-    /// follow from it.
+    /// Refuses a `--set` that is malformed, holds a secret, or repeats a flag. Turns one like `--set rate=500/s` into
+    /// `--rate 500/s`, so that the same profile and defaults follow from it.
     pub(super) fn take_flags_from_set(&mut self) -> Result<(), Usage> {
         for assignment in std::mem::take(&mut self.set) {
             let key = &assignment.key;
@@ -126,6 +127,8 @@ impl LoadOptions {
         Ok(profile)
     }
 
+    /// Gives the profile the values of `--shards`, `--trials` and `--budget`. In a sweep, a fixed number of trials
+    /// replaces `auto`.
     pub(super) fn apply_flags_of_run(&self, profile: &mut Profile) -> anyhow::Result<()> {
         let flags = self.flags(Scope::Run);
         assignment::apply_keeping_lines(&flags, profile)?;
@@ -138,8 +141,8 @@ impl LoadOptions {
         Ok(())
     }
 
-    /// The flags of one point's load: the given ones, those that its keys of `--set` and `--sweep` count as, and those that
-    /// follow from the others.
+    /// Returns the flags that describe the load of one point: those that the user gave, those that the `keys` of
+    /// `--set` and `--sweep` stand for, and, if no profile was named, the defaults that follow from them.
     pub(super) fn flags_of_point(
         &self,
         keys: &[Assignment],
@@ -168,9 +171,11 @@ impl LoadOptions {
         }
     }
 
-    /// Nobody would give a partitioned queue fewer partitions than consumers on purpose.
+    /// Returns one partition for each consumer, so that no consumer is idle. Returns `None`, which keeps the profile's
+    /// number, if the flags lead to no more consumers than `USUAL_PARTITIONS`.
     fn default_partitions(&self, profile: &Profile) -> Option<u32> {
         let given: Option<u16> = self.value("consumers");
+        // With `--work`, the consumers of all shards count, since each needs a partition to do its share.
         let consumers = if self.has("work") && profile.shards > 1 {
             given.unwrap_or(profile.workload.consumers).saturating_mul(profile.shards)
         } else {
@@ -179,7 +184,8 @@ impl LoadOptions {
         (consumers > USUAL_PARTITIONS).then_some(consumers.into())
     }
 
-    /// With more, messages wait behind a busy consumer while others are idle, and the queue gets the blame.
+    /// Returns a prefetch that gives each worker about `PREFETCHED_WORK` to do, or `None` without `--work`. With more,
+    /// messages wait behind a busy consumer while others are idle, and the queue gets the blame.
     fn default_prefetch(&self) -> Option<u32> {
         let Span(work) = self.value("work")?;
         let messages = PREFETCHED_WORK.as_nanos().div_ceil(work.as_nanos().max(1));
@@ -187,7 +193,8 @@ impl LoadOptions {
         Some(for_a_worker.saturating_mul(self.value("concurrency").unwrap_or(1)).into())
     }
 
-    /// A low rate or slow work needs a longer phase than the profile's.
+    /// Returns a phase length that gives enough messages at a low rate or with slow work. Returns `None`, which keeps
+    /// the profile's length, without `--rate` or if the usual length is enough.
     fn default_duration(&self) -> Option<Span> {
         let rate: Rate = self.value("rate")?;
         let work_s = self.value("work").map_or(0.0, |Span(work)| work.as_secs_f64());
@@ -199,7 +206,8 @@ impl LoadOptions {
     }
 }
 
-/// The flag that sets just the key of this assignment, with its value.
+/// Turns an assignment like `workload.consumers=8` into that of the flag for the same key, `--consumers 8`. Returns
+/// `None` if no flag sets exactly that key, if the flag lacks `follows_key`, or if it refuses the value.
 fn counts_as_flag(
     assignment: &Assignment,
     profile: &Profile,
@@ -211,7 +219,7 @@ fn counts_as_flag(
     if flag.follows_key && is_same_key { assignment.as_flag(flag) } else { None }
 }
 
-/// Reads a built-in profile or a file.
+/// Reads a built-in profile or a file. Refuses one with a fault that only a load test's function could inject.
 pub(super) fn read_profile(name: &str, remarks: Remarks<'_>) -> anyhow::Result<Profile> {
     let profile = Profile::load(name, |text| remarks.warn(text))?;
     if let Some(fault) = profile.faults.iter().find(|fault| fault.is_own()) {

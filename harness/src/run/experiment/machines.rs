@@ -1,4 +1,7 @@
 //! What `--on` needs of an experiment: its shards, its servers' addresses, its files and its longest time.
+//!
+//! A shard is one of the processes that send the load. With several shards, the other machines run only those. With
+//! one, the other machine runs the *whole command*.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,12 +33,13 @@ pub(super) fn give_each_host_a_shard(
     Ok(())
 }
 
-/// The number of machines.
+/// Returns the highest number of shards of any point, which is how many `--on` must provide for.
 fn most_shards(points: &[Point]) -> u16 {
     points.iter().map(|point| point.profile.shards).max().unwrap_or(1)
 }
 
-/// Refuses what the agents of several shards cannot do, and a host without a shard.
+/// Refuses a host of `--on` that would get no shard. Unless one machine runs the whole command, it also refuses faults,
+/// and subjects whose load cannot be split among shards.
 pub(super) fn check_shards(options: &PlacementOptions, points: &[Point], task: &Task) -> Result<(), Usage> {
     let shards = most_shards(points);
     let way_to_one_machine = match &options.on {
@@ -50,6 +54,7 @@ pub(super) fn check_shards(options: &PlacementOptions, points: &[Point], task: &
         Some(On::Ssh(_)) => "give --on one host",
         Some(On::Kubernetes) => "give --shards 1",
     };
+    // This machine, or the one other machine, runs the whole command, and can do all that a local run can.
     if options.whereabouts.is_some() || options.whole_command_line(shards).is_some() {
         return Ok(());
     }
@@ -72,8 +77,8 @@ pub(super) fn check_shards(options: &PlacementOptions, points: &[Point], task: &
     Ok(())
 }
 
-/// The files that a whole command reads, with the most bytes that it takes of each. `named` are those that its flags name, and
-/// `original` is the profile before the flags changed it.
+/// Returns the files to send with a whole command, each with the most bytes that are read of it. The list is empty for
+/// any other run. `named` are the files that the flags name, and `original` is the profile before the flags changed it.
 pub(super) fn files(
     options: &PlacementOptions,
     named: Vec<PathBuf>,
@@ -87,17 +92,18 @@ pub(super) fn files(
     for point in points {
         files.extend(input_files(&point.profile));
     }
-    // A flag may replace a file that does not exist.
+    // The original profile may name a file that does not exist, if a flag replaces that file.
     files.extend(input_files(original).into_iter().filter(|(path, _)| path.is_file()));
     files
 }
 
+/// Returns the profile's payload and trace files, each with the most bytes that are read of it.
 fn input_files(profile: &Profile) -> Vec<(PathBuf, u64)> {
     let mut profile = profile.clone();
     files_of(&mut profile).map(|(path, limit)| (path.clone(), limit)).collect()
 }
 
-/// Where an experiment runs; `None` for this machine.
+/// Describes the machines of `--on` that run the experiment. Returns `None` if it runs on this machine.
 pub(super) fn place(
     options: &PlacementOptions,
     experiment: &Experiment,
@@ -113,14 +119,15 @@ pub(super) fn place(
     let whole = options.whole_command_line(shards).map(|words| WholeCommand { words: words.to_vec(), files });
     let mut deadline = longest_run(experiment);
     if whole.is_some() {
-        // Its folder waits there until it is fetched.
+        // After the run, its folder waits on the other machine until it is fetched.
         deadline = deadline.saturating_add(KEEPING);
     }
     let warning = left_behind::warning(on, &addresses, &experiment.subjects);
     Ok(Some(Placement { addresses, whole, warning, ..options.new_machines(on, shards, deadline)? }))
 }
 
-/// The address of each server that the subjects need, unless the pods may have it. Empty without `--on`.
+/// Returns the address of each server that the subjects need, or nothing without `--on`. Since `--on` starts no
+/// servers, a server without an address is refused, unless the pods' variables may hold the address.
 pub(super) fn addresses(
     options: &PlacementOptions,
     servers: &ServerOptions,
@@ -171,7 +178,8 @@ fn lacks_address(server: Server) -> Usage {
     ))
 }
 
-/// More than a run takes whose trials all reach their time limit. Only a run that hangs should meet it.
+/// Returns a deadline for the whole run. It is longer than a run takes whose trials all reach their time limit, so only
+/// a run that hangs should meet it.
 fn longest_run(experiment: &Experiment) -> Duration {
     /// A trial may take twice its plan, a soak test with its drain six times, and a disturbed trial is repeated.
     const OF_FORECAST: u32 = 8;
@@ -183,6 +191,7 @@ fn longest_run(experiment: &Experiment) -> Duration {
     longest
 }
 
+/// Estimates how long a point takes if all its trials and warm-ups reach their time limits.
 fn longest_point(point: &Point, task: &Task) -> Duration {
     /// A search has some dozens of trials.
     const FURTHER_TRIALS: u32 = 32;

@@ -26,7 +26,8 @@ pub(crate) struct PipelineOptions {
 }
 
 impl PipelineOptions {
-    /// Compares the pipeline over several queues, under the profile `name`.
+    /// Drafts a comparison of the pipeline over several queues, under the profile `name`. `--soak` sets the length of
+    /// the profile's last phase.
     pub(super) fn draft(
         &self,
         backends: &[BackendName],
@@ -47,7 +48,7 @@ impl PipelineOptions {
         let mut command = format!("compare pipeline --backends {}", list(&backends));
         match self.soak {
             Some(minutes) => command += &flag("soak", &minutes.to_string()),
-            // With a named profile, the duration would not follow from the rate.
+            // The command names no profile here, because the duration follows from the rate only without `--profile`.
             None if load.is_whole_load => {}
             None => command += &flag("profile", name),
         }
@@ -97,6 +98,7 @@ fn pipelines_over(
     Ok(pipelines)
 }
 
+/// Returns the backend of the pipeline over this queue, or `backend` itself if it is a pipeline already.
 fn pipeline_backend(backend: Backend) -> Result<Backend, Usage> {
     if backend.queue_of_pipeline().is_some() {
         return Ok(backend);

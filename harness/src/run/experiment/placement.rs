@@ -1,4 +1,5 @@
-//! `--on` and its options: the machines that generate the load.
+//! `--on` and its options: the machines that generate the load. The *runner* is the process that the user started,
+//! which directs those machines. A shard is one of the processes that send the load.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -41,7 +42,8 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    /// How long the runner tries to reach a machine again. A run that has stopped meanwhile is still worth fetching.
+    /// Returns how long the runner tries to reach a lost machine again. That is never below the default timeout, since
+    /// a run that has stopped meanwhile is still worth fetching.
     pub(crate) fn return_limit(&self) -> Duration {
         self.runner_timeout.max(RUNNER_TIMEOUT)
     }
@@ -100,6 +102,7 @@ pub(crate) enum On {
     Ssh(Vec<String>),
 }
 
+/// Parses the value of `--on`: `kubernetes`, or `ssh:` and a list of hosts.
 pub(crate) fn parse_on(text: &str) -> Result<On, String> {
     if text == "kubernetes" {
         return Ok(On::Kubernetes);
@@ -118,7 +121,8 @@ pub(crate) fn parse_on(text: &str) -> Result<On, String> {
 }
 
 impl PlacementOptions {
-    /// The flags that were given beside `--on`, each with the platform that it is for, unless it is for all.
+    /// Returns the name of each option of `--on` that was given, with the platform that it is for. `None` stands for
+    /// all platforms.
     fn given(&self) -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
         let kubernetes = Some("kubernetes");
         let flags = [
@@ -140,12 +144,13 @@ impl PlacementOptions {
         self.on.is_some()
     }
 
-    /// The command line that the other machine runs, if one machine runs all of it.
+    /// Returns the command line for the other machine, if that machine runs the whole command. Returns `None` without
+    /// `--on`, with several shards, and for a request that is not this process's command line.
     pub(super) fn whole_command_line(&self, shards: u16) -> Option<&[OsString]> {
         if self.is_remote() && shards == 1 { self.command_line.as_deref() } else { None }
     }
 
-    /// Checks the flags against each other.
+    /// Refuses an option that lacks `--on` or is for the other platform, and a `--runner-timeout` out of range.
     pub(super) fn check(&self) -> Result<(), Usage> {
         let Some(on) = &self.on else {
             return match self.given().next() {
@@ -163,7 +168,7 @@ impl PlacementOptions {
         }
     }
 
-    /// One machine that only examines these servers; `None` for this machine.
+    /// Describes one machine of `--on` that examines these servers and sends no load. Returns `None` without `--on`.
     pub(crate) fn for_examining(&self, servers: &[(Server, External)]) -> anyhow::Result<Option<Placement>> {
         self.check()?;
         let Some(on) = &self.on else { return Ok(None) };
@@ -174,7 +179,7 @@ impl PlacementOptions {
         }))
     }
 
-    /// The machine on which an earlier runner has started the run `name`.
+    /// Describes the machine on which an earlier runner has started the run `name`, so that this runner can reach it.
     pub(crate) fn for_started_run(&self, on: &On, name: &str) -> Result<Placement, Usage> {
         self.check()?;
         if !name.strip_prefix(NAME_PREFIX).is_some_and(|rest| rest.chars().all(|c| c.is_ascii_hexdigit())) {
@@ -188,7 +193,8 @@ impl PlacementOptions {
         Ok(self.without_manifest(on, name.to_owned(), 1))
     }
 
-    /// Machines without anything to do yet. A Job is ended after `deadline`.
+    /// Describes the machines of a new run under a fresh name, and starts nothing. For Kubernetes it builds the
+    /// manifest of a Job that is ended after `deadline`.
     pub(super) fn new_machines(&self, on: &On, shards: u16, deadline: Duration) -> anyhow::Result<Placement> {
         let name = format!("{NAME_PREFIX}{:08x}", uuid_seed() >> 32);
         let mut placement = self.without_manifest(on, name, shards);
@@ -210,7 +216,7 @@ impl PlacementOptions {
         Ok(placement)
     }
 
-    /// The machines of the run `name`. A Job has no manifest yet.
+    /// Describes the machines of the run `name`, without addresses or a command. For Kubernetes, the manifest is null.
     fn without_manifest(&self, on: &On, name: String, shards: u16) -> Placement {
         let platform = match on {
             On::Ssh(hosts) => Platform::Ssh(Ssh { hosts: hosts.clone(), config: self.ssh_config.clone() }),
@@ -239,7 +245,7 @@ impl PlacementOptions {
     }
 }
 
-/// What `--dry-run` prints.
+/// Returns what `--dry-run` prints about the machines: the Job's manifest, or the host of each shard.
 pub(crate) fn preview(placement: &Placement) -> String {
     match &placement.platform {
         Platform::Kubernetes { manifest, .. } => format!("{manifest:#}"),

@@ -1,4 +1,5 @@
-//! A point: one complete load with its subjects. A sweep has several, and any other run has one.
+//! A point: one complete load with its subjects (the systems under test). A sweep has several points, and any other run
+//! has one.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::probe::CapacityTask;
 
 /// Time allowed beyond the planned duration, for connecting, overrun, catching up, draining and closing.
 const SLACK: Duration = Duration::from_secs(120);
-/// More clients get further time. The trial itself gives up if no client connects for half a minute.
+/// Each client beyond this number adds `SLACK_FOR_CLIENT`. The trial itself gives up if none connects for half a
+/// minute.
 const CLIENTS_WITHIN_SLACK: u32 = 64;
 const SLACK_FOR_CLIENT: Duration = Duration::from_millis(500);
 
@@ -51,7 +53,7 @@ pub(crate) struct Point {
 }
 
 impl Point {
-    /// A load about which nothing is asked yet.
+    /// Makes a point that has no objective, curve, search or soak test yet.
     pub(crate) fn new(profile: Profile, subjects: Vec<SubjectRequest>) -> Self {
         Self {
             values: Vec::new(),
@@ -71,8 +73,9 @@ impl Point {
         self.curve.is_some() || self.headroom.is_some() || !self.holds.is_empty() || !task.is_rounds()
     }
 
-    /// Whether a run with a curve needs more than three rounds of `auto`. They do not serve a ranking, which the curve
-    /// gives for every rate. They do serve a limit, and the small change between two variants of a backend.
+    /// Whether a run with a curve should go on after the first three rounds. With `auto` trials it need not do so to
+    /// rank the subjects, since the curve ranks them at every rate. It does for a fixed number of trials, to judge an
+    /// objective or a gate, and to show the small difference between two variants of a backend.
     pub(crate) fn wants_all_rounds(&self, gates: &Gates) -> bool {
         self.profile.trials != Profile::AUTO_TRIALS
             || self.objective.is_some()
@@ -89,7 +92,8 @@ impl Point {
         false
     }
 
-    /// The phase that a soak test prolongs: the objective's, else a closed one, else the heaviest. Of equals it is the first.
+    /// Returns the phase that a soak test prolongs: the objective's, else a closed one, else the one with the highest
+    /// rate. Of equal phases it takes the first. Returns `None` if no measured phase sends.
     pub(crate) fn held_phase(&self) -> Option<&Phase> {
         let candidates = self.profile.phases.iter().filter(|phase| phase.measured && !phase.only_consumes());
         // `max_by_key` takes the last of equals.
@@ -111,7 +115,7 @@ impl Point {
         }
     }
 
-    /// Another load for some of the subjects.
+    /// Makes a point that sends another `profile` to the subjects with these `names`, and keeps this point's command.
     pub(crate) fn follow_up(&self, profile: Profile, names: &[&str]) -> Self {
         let subjects = self.subjects.iter().filter(|subject| names.contains(&subject.name.as_str()));
         Self { command: self.command.clone(), ..Self::new(profile, subjects.cloned().collect()) }
@@ -131,7 +135,8 @@ struct HoldRank {
     duration: Duration,
 }
 
-/// How long a trial may take before it is killed.
+/// Returns how long a trial may take before it is killed: twice its planned time and drain deadline, and some slack
+/// that grows with the number of clients.
 pub(crate) fn time_limit(profile: &Profile) -> Duration {
     let workload = &profile.workload;
     let consumers = u32::from(workload.consumers) * u32::from(workload.reading_groups());

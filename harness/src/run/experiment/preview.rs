@@ -1,4 +1,5 @@
-//! Says what an experiment will do, and how long that takes.
+//! Says what an experiment will do, and how long that takes. A point is one complete load, a subject is a system under
+//! test, and a round is one trial of every subject.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 /// A subject's curve takes about as long as this many steps, with the checks of its highest rate.
 const USUAL_STEPS: usize = 65;
 
-/// What `--dry-run` prints.
+/// Returns the text that `--dry-run` prints: for each point, its trials and the stages that follow them.
 pub(crate) fn plan(experiment: &Experiment) -> String {
     let mut lines = Vec::new();
     for point in &experiment.points {
@@ -40,7 +41,7 @@ pub(crate) fn plan(experiment: &Experiment) -> String {
     lines.join("\n")
 }
 
-/// The lines about the load of a point, and about who gets it.
+/// Returns the lines that describe a point's load, the subjects that are skipped, and the timeline of one trial.
 fn plan_of_trials(point: &Point, task: &Task) -> Vec<String> {
     let profile = &point.profile;
     let mut lines = Vec::new();
@@ -93,7 +94,7 @@ fn able(point: &Point) -> Vec<&SubjectRequest> {
     point.subjects.iter().filter(|subject| subject.obstacle(&point.profile).is_none()).collect()
 }
 
-/// The subjects, then phases, faults and events in order of time.
+/// Describes one trial: a line that names the subjects, then the phases, faults and events in order of time.
 fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
     let mut events = Vec::new();
     let mut start = Duration::ZERO;
@@ -118,6 +119,7 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
     text
 }
 
+/// Returns the subject's name, with its number of replicas if that is known and above 1.
 fn name_with_replicas(subject: &SubjectRequest) -> String {
     let replicas = Deployment::from_request(subject).replicas;
     // The store may be one that runs already, with any number of members.
@@ -130,7 +132,8 @@ fn name_with_replicas(subject: &SubjectRequest) -> String {
     }
 }
 
-/// What a run says about its length before it starts.
+/// Returns the lines that a run prints about its length before it starts: an estimate, and for a long run a hint at a
+/// shorter one.
 pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
     let points = &experiment.points;
     let mut lines = vec![estimate(&parts(experiment))];
@@ -143,7 +146,8 @@ pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
     lines
 }
 
-/// Names a run that gives a first impression sooner.
+/// Suggests flags that give a first impression sooner, or returns `None` if there are none. `round` is the time of one
+/// round.
 fn shorter(experiment: &Experiment, round: Duration) -> Option<String> {
     let points = &experiment.points;
     // The full profiles `kv` and `pipeline` have the name of their comparison, and a short twin.
@@ -167,12 +171,12 @@ fn times(each: Duration, count: usize) -> Duration {
     each.saturating_mul(count.try_into().unwrap_or(u32::MAX))
 }
 
-/// The load, the time that the workers need to catch up, and the overhead.
+/// Estimates the time of one trial: its load, the time that the workers need to catch up, and the overhead.
 fn trial_length(profile: &Profile) -> Duration {
     profile.planned_duration() + time_behind(profile).min(profile.drain_deadline.0) + TRIAL_OVERHEAD
 }
 
-/// One trial of every subject at every point.
+/// Estimates the time of one round: a trial of every subject that can run the load, at every point.
 fn round_length(points: &[Point]) -> Duration {
     points.iter().map(|point| times(trial_length(&point.profile), able(point).len())).sum()
 }
@@ -182,7 +186,7 @@ fn connecting_time(point: &Point) -> Duration {
     able(point).iter().map(|subject| subject.connecting_time(&point.profile)).sum()
 }
 
-/// About how long the curve of all its subjects takes; zero without a curve.
+/// Estimates how long the curves of all the point's subjects take; zero without a curve.
 fn curve_length(point: &Point) -> Duration {
     let step = point.curve.as_ref().map_or(Duration::ZERO, |curve| curve.step_at(curve.first_per_s));
     times(step, USUAL_STEPS * able(point).len())
@@ -206,7 +210,7 @@ impl Part {
     }
 }
 
-/// The trials that give the figures, and all that comes with them.
+/// Splits the run's expected time into parts: first the rounds or the search, then each other stage that takes time.
 fn parts(experiment: &Experiment) -> Vec<Part> {
     let points = &experiment.points;
     let searches = points
@@ -254,7 +258,8 @@ fn has_auto_rounds(experiment: &Experiment) -> bool {
     experiment.task.is_rounds() && experiment.profile.trials == Profile::AUTO_TRIALS
 }
 
-/// Whether the rounds go on until the result is decided. With a curve, the least number is often enough.
+/// Whether the rounds go on until the result is decided or the time budget is spent. A run with a curve often stops
+/// after the least number of rounds instead.
 fn may_use_whole_budget(experiment: &Experiment) -> bool {
     has_auto_rounds(experiment)
         && experiment
@@ -263,10 +268,10 @@ fn may_use_whole_budget(experiment: &Experiment) -> bool {
             .all(|point| point.curve.is_none() || point.wants_all_rounds(&experiment.gates))
 }
 
-/// The most that the warm-ups take, without those that the budget includes.
+/// Returns the longest time that the servers' warm-ups take, without the warm-ups that count against the budget.
 fn warm_up_time(experiment: &Experiment) -> Duration {
     let points = &experiment.points;
-    // Each soak test has fresh servers.
+    // Each soak test has fresh servers, which need a warm-up of their own.
     let mut warm_ups: usize = points.iter().map(|point| point.holds.len()).sum();
     if !may_use_whole_budget(experiment) {
         for index in 0..experiment.subjects.len() {
@@ -299,7 +304,7 @@ fn total(parts: &[Part]) -> [Duration; 2] {
     [least, most]
 }
 
-/// The whole time first, and then its parts.
+/// Words the sentence about the run's length: the whole time first, and then each part.
 fn estimate(parts: &[Part]) -> String {
     let [least, most] = total(parts);
     let whole = between(least, most);
@@ -314,7 +319,7 @@ fn estimate(parts: &[Part]) -> String {
     format!("this takes {text}; Ctrl-C keeps what was measured")
 }
 
-/// Like `about 40 s`, `about 4 to 6 min` or `up to 15 min`.
+/// Formats a range of time, like `about 40 s`, `about 4 to 6 min` or `up to 15 min`.
 pub(crate) fn between(least: Duration, most: Duration) -> String {
     let [low, high] = [least, most].map(rough);
     if least.is_zero() {
@@ -328,7 +333,7 @@ pub(crate) fn between(least: Duration, most: Duration) -> String {
     }
 }
 
-/// Like `40 s`, `5 min` or `2 h 5 min`.
+/// Formats a time roughly, like `40 s`, `5 min` or `2 h 5 min`.
 fn rough(time: Duration) -> String {
     let seconds = time.as_secs();
     let minutes = seconds.div_ceil(60);

@@ -1,4 +1,5 @@
-//! The loads that follow from the user's: a probe of a search, and a hold.
+//! The loads that follow from the user's profile: a *probe*, which is one trial of a capacity search, and a *hold*,
+//! which is a soak test.
 //!
 //! A hold repeats steps, a spike or a ramp in whole cycles, and a ramp as steps. If that needed more than `STEPS_MAX`
 //! steps, the hold is shorter, or a spike comes only once.
@@ -44,14 +45,15 @@ pub(crate) struct CapacityTask {
 }
 
 impl CapacityTask {
-    /// The load of one trial: the messages of the profile's typical phase, at this rate.
+    /// Returns the profile of one trial of the search: the messages of the typical phase of `base`, at `rate` a second.
     pub(crate) fn probe(&self, base: &Profile, rate: f64) -> Profile {
         let Some(like) = typical_phase(base).cloned() else { return base.clone() };
         let phase = Phase { name: PHASE.to_owned(), measured: true, drain_first: false, ..like };
         with_only_phase(base, phase, Some(rate), self.step_at(rate))
     }
 
-    /// Length of the measured phase at a rate: long enough for the percentiles that are judged.
+    /// Returns the length of the measured phase at `rate` a second: long enough to have `TAIL_MESSAGES_MIN` messages
+    /// beyond the highest judged percentile, as far as the time limit allows, and at least `step`.
     fn step_at(&self, rate: f64) -> Duration {
         let rarest = self.slo.iter().map(|slo| share_beyond(slo.metric())).fold(1.0, f64::min);
         let enough = Duration::from_secs_f64((TAIL_MESSAGES_MIN / rarest / rate).min(3_600.0));
@@ -80,7 +82,8 @@ pub(super) fn typical_phase(profile: &Profile) -> Option<&Phase> {
         .min_by_key(|phase| (phase.only_consumes(), !phase.measured, phase.model != Model::Open))
 }
 
-/// The load of a hold. A changing rate repeats at its own pace, in whole cycles.
+/// Returns the profile of a hold, which prolongs `phase` to about `length`. `rate_per_s` replaces the phase's rate;
+/// with `None` the phase keeps its own. A changing rate repeats at its own pace, in whole cycles.
 pub(crate) fn hold_profile(
     base: &Profile,
     phase: &Phase,
@@ -89,17 +92,19 @@ pub(crate) fn hold_profile(
 ) -> Profile {
     let mut base = base.clone();
     let mut phase = phase.clone();
+    // Drops the faults and events, and keeps the number of consumers that this phase had.
     base.settle_in(&phase.name);
-    // Its fresh servers warm up as those of the rounds did.
+    // A hold gets fresh servers, which must warm up as long as those of the ordinary trials could.
     base.warm_up = Some(Span(base.warm_up_limit()));
     let length = repeat_rate(&mut phase, length);
     let mut profile = with_only_phase(&base, phase, rate_per_s, length);
-    // Consumers that are slower than the producers fall behind for all of that time.
+    // Consumers that are slower than the producers fall behind for the whole hold, and need time to catch up.
     profile.drain_deadline.0 = (profile.drain_deadline.0 + length * 2).min(DRAIN_MAX);
     profile
 }
 
-/// Makes the rate of a phase repeat for `length`, and returns how long that takes.
+/// Changes the phase's rate so that its pattern repeats for `length`. Returns the length that the phase should get: a
+/// whole number of cycles, where a cycle is the phase's present duration.
 fn repeat_rate(phase: &mut Phase, length: Duration) -> Duration {
     let cycle = phase.duration.0;
     let steps = match &mut phase.rate {
@@ -112,7 +117,7 @@ fn repeat_rate(phase: &mut Phase, length: Duration) -> Duration {
         Some(RateShape::Ramp { from, to }) => ramp_as_steps(*from, *to),
         Some(RateShape::Spike { base, peak, at, lasts }) => {
             let spike = at.0.as_nanos()..(at.0 + lasts.0).as_nanos();
-            // The longest step with which the spike begins and ends at a step.
+            // Finds the longest step such that the spike and the cycle both begin and end between two steps.
             let step_ns = common_divisor(common_divisor(cycle.as_nanos(), spike.start), spike.end);
             if length.max(cycle).as_nanos() / step_ns > STEPS_MAX {
                 // The spike comes once, and the base rate fills the rest.
@@ -145,7 +150,9 @@ fn common_divisor(a: u128, b: u128) -> u128 {
     if b == 0 { a } else { common_divisor(b, a % b) }
 }
 
-/// One phase of `base` alone, after a short warm-up. All that a message depends on stays as it is.
+/// Returns a copy of `base` that runs one trial of only `phase`, for `length`. The messages stay as they are. With
+/// `rate_per_s`, the phase becomes an open one at that constant rate. Unless its rate changes, a short warm-up precedes
+/// it.
 pub(super) fn with_only_phase(
     base: &Profile,
     mut phase: Phase,

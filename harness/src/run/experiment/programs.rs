@@ -1,3 +1,5 @@
+//! Lists the commands that a run would execute, and refuses them without the user's consent.
+//!
 //! A profile can name commands, and so can a server's configuration. Both need `--allow-programs`. The keys `program`
 //! and `image` were released without that need, so they are only printed.
 
@@ -10,7 +12,8 @@ use super::resolved::Experiment;
 use super::secrets;
 use super::usage::Usage;
 
-/// Lines with all that the subjects run. Control characters are escaped, so a profile cannot hide a part of it.
+/// Returns lines that show all that the subjects and their servers run. Control characters are escaped, so that a
+/// profile cannot hide a part of a command.
 pub(crate) fn commands(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {
     let mut lines = Vec::new();
     for subject in subjects {
@@ -20,12 +23,12 @@ pub(crate) fn commands(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<St
     lines
 }
 
-/// The same for all points, since a sweep can change a command.
+/// Returns the lines of `commands` for all points, each line once. A sweep can change a command from point to point.
 pub(crate) fn of_experiment(experiment: &Experiment) -> IndexSet<String> {
     experiment.points.iter().flat_map(|point| commands(&point.profile, &point.subjects)).collect()
 }
 
-/// The lines about servers, with which a run begins.
+/// Returns the lines about what the servers run, each once. A run prints them when it begins.
 pub(crate) fn of_servers(experiment: &Experiment) -> IndexSet<String> {
     experiment.points.iter().flat_map(|point| &point.subjects).flat_map(of_server).collect()
 }
@@ -37,7 +40,7 @@ fn needs_consent(subject: &SubjectRequest) -> bool {
         || subject.children().iter().any(needs_consent)
 }
 
-/// Refuses a run that can run commands, for a user who has not allowed them.
+/// Refuses a run that can run commands, and lists them. Call it if the user has not given `--allow-programs`.
 pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     let mut subjects = experiment.points.iter().flat_map(|point| &point.subjects);
     let danger = if experiment.subjects.iter().any(|subject| subject.backend.traits().runs_commands) {
@@ -53,7 +56,8 @@ pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     )))
 }
 
-/// The line about the command of a subject that is a program.
+/// Returns the line that shows the command of a subject that is a program. Returns `None` for any other subject, and if
+/// the subject's settings are invalid.
 fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
     if !subject.backend.traits().runs_commands {
         return None;
@@ -88,7 +92,7 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
     facts.iter().map(|fact| format!("{} {fact}", subject.name.escape_debug())).collect()
 }
 
-/// The parts of a server's configuration that need consent.
+/// Describes each part of the configuration of the subject's servers that needs `--allow-programs`.
 fn configuration(subject: &SubjectRequest) -> Vec<String> {
     let setup = Deployment::from_request(subject).setup;
     let mut parts = Vec::new();

@@ -1,5 +1,6 @@
-//! What is asked about a load: its objective, its curve, the soak test and the headroom. Before anything starts, this refuses
-//! what cannot work.
+//! What is asked about a load: its objective (`--slo`), its curve (figures at rising rates), its soak test (a *hold*),
+//! and its headroom (the highest rate that still meets the objective). This module refuses what cannot work before
+//! anything starts.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ pub(crate) struct QuestionOptions {
 }
 
 impl QuestionOptions {
-    /// Takes a profile's `hold_highest_rate` as `--curve` and `--hold`, unless the flags ask another question.
+    /// Turns on `--curve` and `--hold` if the profile has the key `hold_highest_rate`, unless the user gave a rate, an
+    /// objective or a sweep, or turned the curve off.
     pub(super) fn follow_profile(&mut self, profile: &Profile, load: &LoadOptions) {
         let Some(length) = profile.hold_highest_rate else { return };
         let has_own_question = load.has("rate") || !self.slo.is_empty() || !load.sweep.is_empty();
@@ -61,12 +63,14 @@ pub(super) struct Questions<'a> {
 }
 
 impl Questions<'_> {
-    /// Adds to a point what is asked about it. `label` has its swept values.
+    /// Gives the point its objective, curve, soak tests and search for headroom. `label` names the point's swept
+    /// values, and is empty without a sweep.
     pub(super) fn ask(&self, point: &mut Point, label: &str, remarks: Remarks<'_>) -> Result<(), Usage> {
         point.objective = objective(&self.options.slo, &point.profile)?;
         if self.task.is_rounds()
             && let Err(reason) = check_arithmetic(&self.options.slo, &point.profile)
         {
+            // The workers cannot carry the load or meet the objective. A sweep may cross that limit, so it only warns.
             if !label.is_empty() {
                 remarks.warn(&format!("at {label}, {reason}"));
             } else if self.load.has("rate") || point.objective.is_some() {
@@ -85,8 +89,9 @@ impl Questions<'_> {
         Ok(())
     }
 
-    /// By default a run measures a curve only if the user has left all about the load's rate and length to us, and no server is
-    /// somebody else's.
+    /// Whether the point gets a curve. Without a flag for that, it does only in a default comparison in which the user
+    /// chose no rate, length, work, objective, faults or shards, and the run starts all servers itself. Fails if
+    /// `--curve` asks for a curve that the run cannot have.
     fn wants_curve(&self, Point { profile, subjects, .. }: &Point) -> Result<bool, Usage> {
         match self.options.curve {
             Some(true) => self.check_curve(profile).map(|()| true),
@@ -121,7 +126,7 @@ impl Questions<'_> {
         })
     }
 
-    /// The subjects that get a soak test, with its length.
+    /// Returns the name of each subject that gets a soak test, with the test's length. `--hold 0s` means none.
     fn holds(&self, point: &Point) -> Result<Vec<(String, Duration)>, Usage> {
         let Some(phase) = point.held_phase() else { return Ok(Vec::new()) };
         match self.options.hold {
@@ -134,8 +139,9 @@ impl Questions<'_> {
         }
     }
 
-    /// A verdict should cover the slow cycle of a server, such as its checkpoint. So a subject whose trials are shorter than that
-    /// cycle gets a soak test of its length.
+    /// Chooses the soak tests of a run without `--hold`. A verdict on an objective should cover a server's slow cycle,
+    /// such as its checkpoint. So a subject whose trials are shorter than that cycle gets a soak test as long as the
+    /// cycle, unless its server runs already and may be in use by others.
     fn default_holds(&self, point: &Point, phase: &Phase) -> Vec<(String, Duration)> {
         if self.load.has_own_length() || !point.profile.users.is_empty() {
             return Vec::new();
@@ -156,7 +162,8 @@ impl Questions<'_> {
         holds
     }
 
-    /// The search for the highest rate at which the objective still holds, if the point gets one.
+    /// Plans the search for the highest rate at which the objective still holds. Returns `None` if the point gets no
+    /// such search. Fails if `--headroom` asks for one that the run cannot have.
     fn headroom(&self, point: &Point, remarks: Remarks<'_>) -> Result<Option<CapacityTask>, Usage> {
         if self.options.slo.is_empty() {
             return Ok(None);
@@ -177,8 +184,9 @@ impl Questions<'_> {
             return Ok(None);
         }
         let asked_per_s = rate_per_s * asked.unwrap_or(HEADROOM_DEFAULT);
+        // The search ends before the workers are saturated, or it would measure them and not the queue.
         let to_per_s = asked_per_s.min(busy_rate_per_s(&point.profile, phase).unwrap_or(f64::MAX));
-        // A search tries no rate below 1/s.
+        // No rate is left to try: a search goes only above the load's own rate, and not below 1/s.
         if to_per_s <= rate_per_s.max(1.0) {
             return Ok(None);
         }
@@ -211,7 +219,8 @@ impl Questions<'_> {
     }
 }
 
-/// The rate that keeps the workers of this phase nearly busy; `None` if consumers do not work.
+/// Returns the rate that keeps the workers of this phase nearly busy, or `None` if the consumers spend no time on a
+/// message.
 fn busy_rate_per_s(profile: &Profile, phase: &Phase) -> Option<f64> {
     let mut settled = profile.clone();
     settled.settle_in(&phase.name);
@@ -250,7 +259,8 @@ pub(super) fn check_metrics(conditions: &[Slo], profile: &Profile) -> Result<(),
     Ok(())
 }
 
-/// Ties the conditions to the phase that they are judged in: the heaviest steady one, or else the one with the highest peak.
+/// Ties the conditions of `--slo` to the phase in which they are judged: the one with the highest constant rate, or
+/// else the one with the highest peak. Returns `None` if there are no conditions.
 fn objective(conditions: &[Slo], profile: &Profile) -> Result<Option<Objective>, Usage> {
     if conditions.is_empty() {
         return Ok(None);
@@ -274,7 +284,8 @@ fn objective(conditions: &[Slo], profile: &Profile) -> Result<Option<Objective>,
     }))
 }
 
-/// The measured phase with the highest constant rate, and that rate. Of two with one rate it is the longer.
+/// Returns the measured open phase with the highest constant rate, and that rate per second. Of two phases with the
+/// same rate it takes the longer.
 fn heaviest_steady_phase(profile: &Profile) -> Option<(&Phase, f64)> {
     let measured = profile.phases.iter().filter(|phase| phase.measured);
     let steady = measured.filter_map(|phase| Some((phase, constant_rate(phase)?)));
@@ -290,7 +301,7 @@ fn phase_with_highest_peak(profile: &Profile) -> Option<(&Phase, f64)> {
     peaks.max_by(|(_, one), (_, other)| one.total_cmp(other))
 }
 
-/// `None` if the rate follows a trace.
+/// Returns the highest rate per second that `shape` reaches, or `None` if the rate follows a trace.
 fn peak_rate(shape: &RateShape) -> Option<f64> {
     match shape {
         RateShape::Constant(rate) => Some(rate.get()),
@@ -331,6 +342,7 @@ fn check_arithmetic(conditions: &[Slo], profile: &Profile) -> Result<(), Usage> 
     let work_us = work.0.as_secs_f64() * 1e6;
     let is_work_fixed = consumer.work == Work::fixed(work);
     match conditions.iter().find(|slo| slo.metric().is_end_to_end() && slo.limit() <= work_us) {
+        // If the work varies, some messages take less than its mean, so the limit may still be met.
         Some(slo) if is_work_fixed => Err(Usage::naming(|names| {
             format!("no queue could meet {} '{slo}': end to end includes the {work} of work", names.slo)
         })),

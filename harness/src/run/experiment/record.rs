@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::secrets;
 
-/// A subject's configuration as the record shows it: without secrets and the names that differ from trial to trial.
+/// Returns a subject's configuration as the record shows it: without secrets, and without the names and addresses that
+/// differ from trial to trial.
 pub(crate) fn visible_settings(config: &Value) -> Settings {
     const QUEUE_NAMES: [&str; 5] = ["stream", "subject", "topic", "table", "exchange"];
     let mut config = config.clone();
@@ -20,7 +21,8 @@ pub(crate) fn visible_settings(config: &Value) -> Settings {
         Ok(ClientSettings::Store { config, .. }) => (json!(config), &["prefix", "endpoints"]),
         Ok(ClientSettings::Cluster(config)) => (json!(config), &ClusterConfig::PLACES),
         Ok(ClientSettings::Queue(queue)) => (json!(queue)[queue.backend()].take(), &QUEUE_NAMES),
-        // Most settings of its broker's client describe what we would create, which is nothing here.
+        // The settings of the broker's client are not shown. Most describe a queue that the run would create, and for a
+        // service it creates none.
         Ok(ClientSettings::Service { config, .. }) => (json!(config), &[]),
         Ok(ClientSettings::Custom(_, settings)) => (settings, &QUEUE_NAMES),
         Ok(ClientSettings::Pipeline { config, strategy, .. }) => {
@@ -34,7 +36,7 @@ pub(crate) fn visible_settings(config: &Value) -> Settings {
     table.into_iter().filter(|(key, value)| !value.is_null() && !left_out.contains(&key.as_str())).collect()
 }
 
-/// The part of a run's id that goes into the names of its queues.
+/// Makes six hexadecimal digits that differ from run to run. They go into the names of the run's queues.
 pub(crate) fn short_id(seed: u64) -> String {
     format!("{:06x}", (uuid_seed() ^ seed) & 0xff_ffff)
 }

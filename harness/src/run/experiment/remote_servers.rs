@@ -36,6 +36,7 @@ pub(crate) async fn announce(
     }
 }
 
+/// Words the warning about one server. Returns `None` if the server is on this machine, or if no variable can name it.
 fn warning(server: Server, external: &External, profile: &Profile) -> Option<String> {
     let host = elsewhere(&external.address)?;
     let variable = server.address_variable()?;
@@ -46,7 +47,7 @@ fn warning(server: Server, external: &External, profile: &Profile) -> Option<Str
     ))
 }
 
-/// Like `500/s for 5s`, or `top speed with 100 in flight for 5s`.
+/// Describes a phase's load, like `500/s for 5s` or `top speed with 100 in flight for 5s`.
 pub(super) fn describe_phase(phase: &Phase) -> String {
     let rate = match (&phase.rate, phase.model, phase.in_flight) {
         (Some(rate), Model::Open, _) => match serde_json::to_value(rate) {

@@ -1,4 +1,5 @@
-//! The commands that repeat a run. They are made of the flags that were given, and of the few values that the run has settled.
+//! The commands that repeat a run. They are made of the flags that were given, and of the few values that the run has
+//! settled.
 //!
 //! A flag that is in none of the lists below is left out. That is for flags like `--out`, which change no figure.
 
@@ -16,7 +17,7 @@ use super::request::Request;
 use super::servers::Sources;
 
 const FAULTS: &[&str] = &["faults", "upgrade-to"];
-/// What no profile can say, in the order of the command.
+/// The flags that no profile can stand in for, in the order in which a command has them.
 const OUTSIDE_THE_PROFILE: &[&str] = &[
     "slo",
     "headroom",
@@ -44,7 +45,8 @@ const OUTSIDE_THE_PROFILE: &[&str] = &[
     "strict",
 ];
 
-/// The given flags, with the values that the run has settled: its keys, its defaults, and addresses without their passwords.
+/// Returns the flags for a command that repeats the run: those that were given, with the values that the run has
+/// settled on, such as its seed and trials. Addresses lose their passwords.
 pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -> Flags {
     let Request { load, question, servers, .. } = request;
     let mut flags = request.flags.clone();
@@ -61,17 +63,17 @@ pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -
     if servers.sources.via == Via::Auto {
         flags.remove("via");
     }
-    // The command names the profile and the trials, which turns the curve off by default.
+    // A command that names the profile and the trials gets no curve by default, so it must ask for one.
     flags.remove("curve");
     if has_curve {
         flags.add("curve", []);
     }
     if !draft.task.is_rounds() {
-        // The search's own words have its trials, and it has no budget.
+        // A capacity search adds `--trials` to its command itself, and has no budget.
         flags.remove("trials");
         flags.remove("budget");
     } else if !flags.has("trials") && question.slo.is_empty() {
-        // With an objective, this flag would turn off the soak test.
+        // The trials are spelled out only without an objective, whose soak test `--trials` would turn off.
         flags.replace("trials", [trials_word(draft.profile.trials)]);
     }
     flags
@@ -81,7 +83,8 @@ pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -
 fn addresses_without_passwords(sources: &Sources, subjects: &[SubjectRequest]) -> Vec<String> {
     let mut addresses = Vec::new();
     for subject in subjects {
-        // With the name of a server, the flag would reach all subjects on that kind of server.
+        // A subject that is named like a server is left out: its `--at` would reach all subjects on that kind of
+        // server.
         if subject.name.parse::<Server>().is_err()
             && let Some(address) = Deployment::from_request(subject).at
         {
@@ -94,7 +97,7 @@ fn addresses_without_passwords(sources: &Sources, subjects: &[SubjectRequest]) -
     addresses
 }
 
-/// The flags that all kinds of run share, but for `--sweep`.
+/// Formats the flags that all kinds of run share, except `--sweep`, in a fixed order.
 fn shared_words(flags: &Flags) -> String {
     let mut names: Vec<&str> = KeyFlag::in_scope(Scope::Load).map(|flag| flag.key).collect();
     names.extend(FAULTS);
@@ -105,16 +108,18 @@ fn shared_words(flags: &Flags) -> String {
     flags.words(&names)
 }
 
-/// The whole command, but for `--sweep`.
+/// Returns the whole command that repeats the run, without its `--sweep` flags.
 pub(super) fn command(request: &Request, draft: &Draft, flags: &Flags) -> String {
     let start = match request.caller {
+        // The running program is a load test, which does not take this command.
         Some(_) => format!("queuebench {}", draft.command),
         None => with_program(draft),
     };
     start + &shared_words(flags)
 }
 
-/// Names the program that runs. Under cargo that is the alias of this build, since another alias would compile again.
+/// Returns the draft's command with the program in front, as the user would call it. Under cargo that is the alias that
+/// matches this build, since another alias would compile again.
 fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
     if std::env::var_os("CARGO").is_none() {
         let called = std::env::args_os().next().unwrap_or_else(|| "queuebench".into());
@@ -135,7 +140,8 @@ fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
 /// The commands that repeat the run from the profiles in its folder.
 pub(super) fn in_folder(draft: &Draft, settled: &Flags) -> Repeat {
     let mut flags = settled.clone();
-    // The profile has these two, but only as flags do they turn off the soak test of an objective.
+    // As flags, `--trials` and `--duration` turn off the soak test of an objective. The folder's profile holds their
+    // values but has no such effect, so the command needs `--hold 0s`.
     let has_own_length = flags.has("trials") || flags.has("duration");
     if has_own_length && flags.has("slo") && !flags.has("hold") {
         flags.replace("hold", ["0s"]);
@@ -144,19 +150,20 @@ pub(super) fn in_folder(draft: &Draft, settled: &Flags) -> Repeat {
 
     let mut point = draft.folder_command.clone();
     if !draft.task.is_rounds() {
-        // It sets the length of a search's step.
+        // For a search, `--duration` is the length of a step, which the profile does not hold.
         point += &flags.words(&["duration"]);
     }
     point += &flags.words(&["hold"]);
     point += &flags.words(OUTSIDE_THE_PROFILE);
 
-    // A named fault moves with a swept duration, so a sweep places it anew.
+    // The times of `--faults` depend on the phases, which a sweep may change. So a sweep's command places those faults
+    // anew, and repeats each `--set` that changes a fault.
     flags.replace("set", settled.values("set").iter().filter(|word| is_key_of_fault(word)));
     let sweep = format!("{point}{}{}", flags.words(FAULTS), flags.words(&["set"]));
     Repeat { point, sweep, has_baseline: settled.has("baseline") }
 }
 
-/// Keeps what can be judged where the baseline is not at hand.
+/// Removes `--baseline`, and the gates and flags that need it, since the baseline is not in the run's folder.
 fn leave_out_baseline(flags: &mut Flags) {
     flags.remove("baseline");
     flags.remove("any-baseline");

@@ -1,4 +1,7 @@
-//! Resolves a request into an experiment, once, and checks it.
+//! Resolves a request (what the user asked for) into an experiment (all that the run will do), once, and checks it.
+//!
+//! A *draft* is the subjects, or systems under test, and the profile before the flags of the load change them. A
+//! *point* is one complete load: a sweep has several, and any other run has one.
 
 use std::path::PathBuf;
 
@@ -25,7 +28,8 @@ use super::{
 };
 
 impl Request {
-    /// Reads the profile and checks everything that can be checked without a server.
+    /// Turns the request into an experiment: reads the profile, builds the points, and words the commands that repeat
+    /// the run. It checks everything that can be checked without a server.
     pub(crate) fn resolve(mut self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
         self.load.take_flags_from_set()?;
         self.refuse_needless_options()?;
@@ -33,7 +37,7 @@ impl Request {
         let mut gates = self.read_gates(&draft)?;
         self.fit(&mut draft, &mut gates, remarks)?;
 
-        // The load without a sweep.
+        // `base` is the load with the flags and `--set`, but without the values of a sweep.
         let builder = self.point_builder(&draft.profile, &draft.subjects, &gates);
         let set = set::resolve(&builder, &self.servers, remarks)?;
         let base = builder.build(&set, &[])?;
@@ -44,7 +48,8 @@ impl Request {
         builder.check(&base, remarks)?;
         let require = checks::required(&self.require, &base.subjects)?;
         capacity::say_how_read(&self.question.slo, remarks);
-        // A clone would keep the whole trace in memory for as long as the run lasts.
+        // Copies the profile through TOML, since a clone would keep the whole trace in memory for as long as the run
+        // lasts.
         let profile = toml::Table::try_from(&base.profile)?.try_into()?;
         let subjects = base.subjects.clone();
 
@@ -92,7 +97,7 @@ impl Request {
         Ok(experiment)
     }
 
-    /// Refuses an option that would have no effect.
+    /// Refuses an option that would have no effect, or that conflicts with another.
     fn refuse_needless_options(&self) -> Result<(), Usage> {
         let has_own_load = self.profile.is_some() || self.load.has("duration");
         Usage::check(|names| {
@@ -121,6 +126,8 @@ impl Request {
         let is_for_queues =
             self.kind == Kind::Queues || self.kind == Kind::Capacity && self.profile.is_none();
         if is_for_queues && self.backends.is_empty() {
+            // If `--at` names a server that the usual queues do not use, the run compares the backends that `--at`
+            // names.
             self.backends = self.servers.unusual_backends();
         }
         self.refuse_flags_of_other_kinds()?;
@@ -143,13 +150,15 @@ impl Request {
             Kind::Service => self.service.draft(named, profile, &self.servers)?,
             Kind::Capacity => {
                 capacity::leave_out_timeline(&mut profile, remarks);
-                // The objective is the search's, and nothing else is asked about the load.
+                // The objective moves into the search, so that it does not also ask for a verdict or for headroom.
                 let slo = std::mem::take(&mut self.question.slo);
                 self.search.draft(slo, backends, named, profile, load, durability)?
             }
         })
     }
 
+    /// Refuses the flags that this kind of run cannot honour. For a capacity search it also checks the search's
+    /// options.
     fn refuse_flags_of_other_kinds(&self) -> Result<(), Usage> {
         match self.kind {
             Kind::Pipeline => compare::refuse_flags_of_queues(&self.load, "pipeline"),
@@ -159,14 +168,16 @@ impl Request {
         }
     }
 
-    /// Whether the flags describe all of the load, so that some of them follow from the others.
+    /// Whether the flags describe all of the load, without a named profile. Defaults like `--partitions` and
+    /// `--duration` then follow from the other flags.
     fn is_whole_load(&self) -> bool {
         if self.profile.is_some() || self.pipeline.soak.is_some() {
             return false;
         }
         match self.kind {
             Kind::Queues | Kind::Functions | Kind::Capacity => true,
-            // A swept rate keeps the full profile, whose phases the gates of existing scripts name.
+            // Only `--rate` counts. A swept rate keeps the full profile, whose phases the gates of existing scripts
+            // name.
             Kind::Pipeline | Kind::Stores => self.load.has("rate"),
             Kind::Profile | Kind::Service => false,
         }
@@ -181,14 +192,14 @@ impl Request {
         let has_test_store = systems::has_test_store(&self.backends);
         let name = match self.kind {
             Kind::Queues => match compare::default_profile(&self.load, has_objective)? {
-                // It saturates the queue, and a handler would never see most of that.
+                // `standard` saturates the queue, and a load test's handler would never see most of those messages.
                 "standard" if self.has_handler() => "steady",
                 name => name,
             },
             Kind::Functions => {
-                // An objective needs a rate here too.
+                // This is called only for its error: an objective needs a rate here too.
                 compare::default_profile(&self.load, has_objective)?;
-                // `standard` saturates its subject, which may be somebody's service.
+                // Neither is `standard`, which would saturate a subject that may be somebody's service.
                 if has_test_store { compare::TEST_STORE_PROFILE } else { "steady" }
             }
             Kind::Pipeline if self.pipeline.soak.is_some() => pipeline::SOAK_PROFILE,
@@ -203,7 +214,8 @@ impl Request {
         Ok(name.to_owned())
     }
 
-    /// The gates of the flags and of the profile. A search has a phase of its own, so the profile's gates do not apply to it.
+    /// Reads the gates of the flags and of the profile, and checks the subjects and phases that they name. A capacity
+    /// search has only the phase `probe`, so the profile's gates do not apply to it.
     fn read_gates(&self, draft: &Draft) -> anyhow::Result<Gates> {
         if draft.task.is_rounds() {
             let gates = self.gates.read(&draft.profile.gates)?;
@@ -216,7 +228,8 @@ impl Request {
         Ok(gates)
     }
 
-    /// Fits the draft to the options that set no key of the load, and those options to the draft.
+    /// Applies the options that set no key of the load: a bench's choice of subjects, the servers' options and the
+    /// hosts of `--on`. It also fits the objective to the subjects, and the default profile's length to the run.
     fn fit(&mut self, draft: &mut Draft, gates: &mut Gates, remarks: Remarks<'_>) -> anyhow::Result<()> {
         let Draft { subjects, profile, task, .. } = draft;
         if let Task::Capacity(search) = task {
@@ -227,12 +240,14 @@ impl Request {
         }
         self.refuse_what_a_sweep_cannot_honour()?;
         service::check_flags(&self.load, self.servers.sources.via, subjects)?;
+        // Gives the subjects the values of `--at`, `--allow-harm` and `--replicas`.
         self.servers.apply(subjects, remarks)?;
         systems::warn_of_bare_queues(profile, subjects, remarks);
         let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
+        // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
         systems::fit_objective(&mut self.question.slo, subjects, groups);
 
-        // A capacity search has phases of its own.
+        // Only rounds use the profile's phases. A capacity search has phases of its own.
         let mut reason_for_long_trials = None;
         if task.is_rounds() {
             self.question.follow_profile(profile, &self.load);
@@ -240,6 +255,7 @@ impl Request {
                 !self.load.faults.is_empty() || self.load.upgrade_to.is_some() || self.has_own_faults();
             reason_for_long_trials = standard::reason_for_long_trials(gates, has_faults);
         }
+        // The time budget of the profile `standard` grows with the number of subjects that need a server.
         let brokers = subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
         if let Some(remark) =
             standard::fit(profile, brokers, self.load.value("budget"), reason_for_long_trials)?
@@ -292,7 +308,8 @@ impl Request {
         }
     }
 
-    /// Checks the points together, and adds to each what is asked about it.
+    /// Checks the shards, faults and open files of the points, and gives each point its objective, curve, soak tests
+    /// and search for headroom.
     fn complete_points(
         &self,
         points: &mut [Point],
@@ -319,6 +336,7 @@ impl Request {
         for point in points {
             let label = label(axes, &point.values);
             questions.ask(point, &label, remarks)?;
+            // This comes after `ask`, because a curve, a search or a soak test would send a service the same ids again.
             service::check_ids(point, task)?;
             if !self.placement.is_remote() {
                 platform::check_open_files(&point.profile, &point.subjects)?;
@@ -351,6 +369,7 @@ fn has_changing_rate(profile: &Profile) -> bool {
     profile.phases.iter().any(|phase| !matches!(phase.rate, None | Some(RateShape::Constant(_))))
 }
 
+/// Warns of the gates that probably point the wrong way, or that the run's trials cannot decide.
 fn warn_of_gates(gates: &Gates, profile: &Profile, task: &Task, remarks: Remarks<'_>) {
     let has_fixed_trials = task.is_rounds() && profile.trials != Profile::AUTO_TRIALS;
     let trials = if has_fixed_trials { Some(profile.trials as usize) } else { None };

@@ -1,5 +1,5 @@
-//! The experiment: what a request resolves to before anything starts. The engine, `--dry-run` and the record all read this one
-//! value.
+//! The experiment: what a request resolves to before anything starts. The engine, `--dry-run` and the record all read
+//! this one value.
 
 use std::path::PathBuf;
 
@@ -74,17 +74,20 @@ pub(crate) enum Isolation {
 }
 
 impl Experiment {
-    /// The gates and conditions that may allow messages to fail. A part of a run has no gates of its own.
+    /// Returns the text of each gate, and of each condition of a search, that may allow messages to fail. Each
+    /// subject's record stores them, because a part of a run is judged without the run's gates.
     pub(crate) fn allowances(&self) -> Vec<String> {
         let mut conditions: Vec<String> = self.gates.gates.iter().map(ToString::to_string).collect();
         if let Task::Capacity(search) = &self.task {
+            // `*.*.` turns a condition into a gate on every subject and phase.
             conditions.extend(search.slo.iter().map(|slo| format!("*.*.{slo}")));
         }
         conditions.retain(|text| text.parse::<Gate>().is_ok_and(|gate| gate.is_allowance()));
         conditions
     }
 
-    /// A full calibration is for a run that compares speeds: of its subjects, of the rates in a search, or with a baseline.
+    /// Chooses how long the harness is calibrated. The calibration is full for a run that compares speeds (of its
+    /// subjects, of the rates in a search, or with a baseline), and otherwise short.
     pub(crate) fn calibration_length(&self) -> Length {
         let compares_speed = self.profile.trials as usize >= TRIALS_MIN
             || matches!(self.task, Task::Capacity(_))
@@ -97,7 +100,8 @@ impl Experiment {
         std::iter::once(&self.command).chain(self.points.iter().map(|point| &point.command))
     }
 
-    /// Takes the [`command_lines`](Self::command_lines) of the runner's experiment.
+    /// Replaces the commands that repeat the run and its points by `lines`, in the order of `command_lines`. A machine
+    /// of `--on` uses this to record the commands of the runner, which the user started.
     pub(crate) fn set_command_lines(&mut self, lines: Vec<String>) {
         let mut lines = lines.into_iter();
         if let Some(line) = lines.next() {

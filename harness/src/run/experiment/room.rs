@@ -28,7 +28,7 @@ pub(crate) struct Room {
 }
 
 impl Space {
-    /// The disk of the servers' data.
+    /// Returns the disk that holds the servers' data: that of `folder`, or with `None` that of the default folder.
     pub(crate) fn data(folder: Option<&Path>) -> Self {
         let folder = match folder {
             Some(folder) => folder.to_owned(),
@@ -43,11 +43,12 @@ impl Space {
         limited.map(Self::Cgroup).chain([Self::Memory]).collect()
     }
 
-    /// `None` if it has no size, or the kernel does not tell it.
+    /// Measures the space's total and free bytes. Returns `None` if it has no size, or if the kernel does not tell it.
     pub(crate) fn room(&self) -> Option<Room> {
         let (total, free) = match self {
             Self::Disk { folder, .. } => {
                 let folder = std::path::absolute(folder).ok()?;
+                // The folder may not exist yet, so its nearest existing ancestor stands for it.
                 let disk = folder.ancestors().find_map(|existing| rustix::fs::statvfs(existing).ok())?;
                 (disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize))
             }
@@ -75,13 +76,14 @@ impl fmt::Display for Space {
 }
 
 impl Room {
-    /// What a run that begins now leaves free. On a machine that is nearly full, a small load can still run.
+    /// Returns the bytes that a run leaves free: a tenth of the total, up to `RESERVE_MAX`. It is at most half of what
+    /// is free, so that a small load can still run on a machine that is nearly full.
     pub(crate) fn reserve(self) -> u64 {
         (self.total / 10).min(RESERVE_MAX).min(self.free / 2)
     }
 }
 
-/// Such as `3.8 GiB`.
+/// Formats a number of bytes roughly, like `3.8 GiB`.
 pub(crate) fn rough_size(mut bytes: f64) -> String {
     for unit in ["KiB", "MiB", "GiB"] {
         bytes /= 1024.0;

@@ -40,7 +40,7 @@ impl Scenario {
         Self::KillProducer,
     ];
 
-    /// Its name, and what it does.
+    /// Returns the fault's name in `--faults`, and a line of help that says what it does.
     pub(crate) fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::KillLeader => ("kill-leader", "Kill the leader and start it again"),
@@ -61,7 +61,8 @@ impl Scenario {
         self.words().0
     }
 
-    /// The fault that begins `at` this time. If it is of a kind that lasts, it is undone after `length`.
+    /// Makes the fault that begins at the time `at` of a trial. If it is of a kind that lasts, it is undone after
+    /// `length`.
     pub(crate) fn fault(self, at: Duration, length: Duration) -> ScheduledFault {
         let (kind, target) = match self {
             Self::KillLeader => (FaultKind::Kill, FaultTarget::Leader),
@@ -97,8 +98,8 @@ impl FromStr for Scenario {
     }
 }
 
-/// Places the faults in the longest measured phase. Each gets an equal part of it, and happens in that part's second
-/// quarter. The first quarter shows normal behaviour, and the second half shows the recovery.
+/// Schedules the named faults in the profile's longest measured phase. Each fault gets an equal part of the phase, and
+/// happens in that part's second quarter. The first quarter shows normal behaviour, and the second half the recovery.
 pub(crate) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<ScheduledFault> {
     let (mut start, length) = longest_phase(profile);
     let part = length / u32::try_from(scenarios.len().max(1)).unwrap_or(u32::MAX);
@@ -110,14 +111,16 @@ pub(crate) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<Sched
     faults
 }
 
-/// An upgrade that begins where a named fault would.
+/// Schedules an upgrade to `release`, a quarter of the way into the profile's longest measured phase.
 pub(crate) fn upgrade(release: &str, profile: &Profile) -> ScheduledFault {
     let (start, length) = longest_phase(profile);
     ScheduledFault::new(Span(start + length / 4), FaultAction::Upgrade(release.to_owned()))
 }
 
-/// The start and the length of the longest measured phase. Open phases come first.
+/// Returns the start and the length of the longest measured phase. An open phase is preferred even to a longer closed
+/// one.
 fn longest_phase(profile: &Profile) -> (Duration, Duration) {
+    // `max_by_key` takes the last of equals, so the reversed order gives the first.
     let phases = profile.phases.iter().enumerate().rev();
     let best = phases.max_by_key(|(_, phase)| (phase.measured, phase.model == Model::Open, phase.duration.0));
     let (index, length) = best.map_or_else(Default::default, |(index, phase)| (index, phase.duration.0));

@@ -38,8 +38,9 @@ pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
     Ok(value)
 }
 
-/// Whether a command that gives the dotted `key` this value must not stand in a report.
+/// Whether `value` at the dotted `key` is or holds a secret, so that a report must not show a command that sets it.
 pub(super) fn is_secret(key: &str, value: &toml::Value) -> bool {
+    // The value holds a secret if `hide` changes it.
     let given = serde_json::json!({ key: [value] });
     let mut shown = given.clone();
     hide(&mut shown);
@@ -56,13 +57,14 @@ pub(super) fn sets_credential(key: &str, value: &toml::Value) -> bool {
     }
 }
 
-/// Replaces the secrets among settings.
+/// Hides the secrets in `settings`, at any depth.
 pub(crate) fn hide(settings: &mut Value) {
     hide_in(settings, false);
 }
 
-/// A server's setting without the passwords that a command may hold, as in `PGPASSWORD=x` or `ftp://me:x@host`. It
-/// keeps all that a shell could run, because the user decides by this text whether to trust it.
+/// Returns a server's setting without the passwords that a command in it may hold, as in `PGPASSWORD=x` or
+/// `ftp://me:x@host`. All that a shell could run stays visible, because the user decides by this text whether to trust
+/// it.
 pub(crate) fn masked(setting: &str) -> String {
     let mut shown = String::new();
     let mut start = 0;
@@ -77,8 +79,8 @@ pub(crate) fn masked(setting: &str) -> String {
     shown
 }
 
-/// A word of a shell's command is no URL that a parser would take: it may have a flag in front, variables, and a password with
-/// `/` or `#`. So all between `://` and the last `@` is hidden.
+/// Hides the value in a word like `PASSWORD=x`, and the log-in of a URL. Everything between `://` and the last `@` is
+/// hidden, because a URL parser would refuse a word with a flag in front, variables, or a password with `/` or `#`.
 fn masked_word(word: &str) -> String {
     if let Some((name, _)) = word.split_once('=')
         && names_secret(name)
@@ -98,7 +100,8 @@ fn names_secret(name: &str) -> bool {
     SECRET_WORDS.iter().any(|word| name.contains(word))
 }
 
-/// Where the word at `start` ends, with the character that ends it. A secret goes on through quotes and escapes.
+/// Returns the byte offset after the word that begins at `start` and the one separator that ends it. In the value of a
+/// secret, a quoted separator or an escaped space does not end the word.
 fn end_of_piece(text: &str, start: usize) -> usize {
     let mut is_secret = false;
     // The end of the quoted or escaped part of a secret, within which nothing ends the word.
@@ -119,7 +122,8 @@ fn end_of_piece(text: &str, start: usize) -> usize {
     text.len()
 }
 
-/// The end of the text that the quote at `at` opens. `None` if it closes one, or if a shell would run a part of the text.
+/// Returns the offset after the quote that closes the one at `at`. Returns `None` if the quote at `at` is itself a
+/// closing one or is never closed, or if a shell would run a part of the quoted text, which must then stay visible.
 fn end_of_quotes(text: &str, at: usize, quote: char) -> Option<usize> {
     let before = &text[..at];
     let open_quote = quote_left_open(before);
@@ -164,13 +168,15 @@ fn mask_in(value: &mut Value) {
     }
 }
 
-/// `is_secret` says that the key of `value` is that of a secret.
+/// Hides the secrets in `value`, at any depth: whole values under a secret's key, and the log-ins in addresses.
+/// `is_secret` says that the key of `value` itself names a secret.
 fn hide_in(value: &mut Value, is_secret: bool) {
     match value {
         Value::Object(entries) => {
             for (key, value) in entries {
                 let key = key.to_lowercase();
-                // The `@` in `nats@2.11.3` and before an image's digest ends no log-in.
+                // These stay as they are: the `@` in `nats@2.11.3` or before an image's digest would be mistaken for a
+                // log-in.
                 if ["backend", "image"].contains(&key.as_str()) && value.is_string() {
                     continue;
                 }
@@ -186,6 +192,7 @@ fn hide_in(value: &mut Value, is_secret: bool) {
             }
         }
         Value::String(_) | Value::Number(_) if is_secret => *value = HIDDEN.into(),
+        // Such a text may be an address with a log-in or with secret parameters, which `shown` hides.
         Value::String(text) if text.contains(['@', '?', '=']) => *text = External::at(text.as_str()).shown(),
         _ => {}
     }

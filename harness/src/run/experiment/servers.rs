@@ -28,7 +28,8 @@ impl Default for Sources {
 }
 
 impl Sources {
-    /// The running server that `--at` or the environment names, if any. Its settings are not under our control.
+    /// Returns the running server of this kind that `--at` names, or else the environment, which counts only with
+    /// `--via auto`. Returns `None` if neither names one. The run does not control the settings of such a server.
     pub(crate) fn external(&self, server: Server) -> Option<External> {
         match self.given.iter().rfind(|(given, _)| *given == server) {
             Some((_, external)) => Some(external.clone()),
@@ -61,7 +62,7 @@ impl Sources {
         used
     }
 
-    /// The servers of these subjects that run already, and that only a variable names.
+    /// Returns the running servers of these subjects that an environment variable names, and `--at` does not.
     pub(crate) fn named_by_environment(&self, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
         let mut servers = self.used_by(subjects);
         servers.retain(|(server, _)| self.given.iter().all(|(given, _)| given != server));
@@ -77,8 +78,8 @@ pub(super) fn has_own_address(subject: &SubjectRequest) -> bool {
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Default)]
 pub(crate) struct ServerOptions {
-    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`. The front ends leave it as text, so that their errors cannot print a
-    /// password.
+    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`. The front ends leave it as text, so that their errors
+    /// cannot print a password.
     pub(crate) at: Vec<String>,
     /// [`apply`](Self::apply) adds the entries of `at` that name a kind of server.
     pub(crate) sources: Sources,
@@ -117,13 +118,14 @@ impl ServerOptions {
     fn read_addresses(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
         for text in &mut self.at {
             let (name, address) = text.split_once('=').unwrap_or_default();
+            // A name that is both a subject's and a kind of server's means the kind of server.
             if name.parse::<Server>().is_err()
                 && let Some(subject) = subjects.iter_mut().find(|subject| subject.name == name)
             {
                 subject.overrides.insert("at".to_owned(), address.into());
                 continue;
             }
-            // A backend has further spellings, like `pg`.
+            // Replaces an alias like `pg` by the backend's own name, which `server_at` knows.
             if let Ok(backend) = name.parse::<Backend>() {
                 *text = format!("{backend}={address}");
             }
@@ -133,7 +135,8 @@ impl ServerOptions {
         Ok(())
     }
 
-    /// A backend for each server of `--at`. Empty if the usual backends use them all.
+    /// Returns a backend for each server that `--at` names, if any of them is not among the queues that are compared by
+    /// default. Otherwise the list is empty.
     pub(super) fn unusual_backends(&self) -> Vec<BackendName> {
         let mut backends: Vec<BackendName> = Vec::new();
         for (name, _) in self.at.iter().filter_map(|text| text.split_once('=')) {
@@ -148,7 +151,8 @@ impl ServerOptions {
     }
 }
 
-/// Gives so many replicas, members or nodes to each subject that can have them, unless its table sets their number.
+/// Applies `--replicas`: gives that many replicas, members or nodes to each subject that can have them, unless its
+/// table in the profile sets the number. Fails if more than one is asked for and no subject can have them.
 fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<'_>) -> Result<(), Usage> {
     let can_have_more = subjects.iter().any(|subject| {
         subject.backend.takes_replicas() || subject.backend.traits().replicas == Replicas::Nodes
@@ -170,7 +174,7 @@ fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<
             set_nodes(subject, replicas, remarks);
             continue;
         }
-        // Only a store has more than one by default.
+        // Only a store has more than one by default, so `--replicas 1` changes nothing for other subjects.
         if replicas == 1 && kind != Replicas::Members {
             continue;
         }
@@ -196,13 +200,15 @@ fn set_nodes(cluster: &mut SubjectRequest, count: u8, remarks: Remarks<'_>) {
     }
 }
 
-/// The folder that the environment names, for a front end without the flag.
+/// Reads and checks the folder in `QUEUEBENCH_DATA_DIR`, for a front end that has no `--data-dir`. Returns `None` if
+/// the variable is not set.
 pub(crate) fn data_dir_of_environment() -> Result<Option<PathBuf>, Usage> {
     let Ok(text) = std::env::var(DATA_DIR_VARIABLE) else { return Ok(None) };
     data_dir(&text).map(Some).map_err(|reason| Usage::new(format!("{DATA_DIR_VARIABLE}: {reason}")))
 }
 
-/// Checks that servers can use the folder. The run creates it if it is missing.
+/// Returns the absolute path of the folder `text`, if servers can keep their data there. The folder need not exist: the
+/// run creates it.
 pub(crate) fn data_dir(text: &str) -> Result<PathBuf, String> {
     let folder = std::path::absolute(text).map_err(|error| error.to_string())?;
     if folder.to_string_lossy().contains(|c: char| ",:".contains(c) || c.is_control()) {
@@ -216,8 +222,10 @@ pub(crate) fn data_dir(text: &str) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Reads `nats=nats://10.0.0.1:4222`.
+/// Parses a value of `--at`, like `nats=nats://10.0.0.1:4222`, into the kind of server and its checked address.
 pub(crate) fn server_at(text: &str) -> Result<(Server, External), String> {
+    // With `:` or `@` before the `=`, the text is a bare address. An error must not print it, as it may hold a
+    // password.
     let named = text.split_once('=').filter(|(server, _)| !server.contains([':', '@']));
     let (server, address) = named.ok_or("want a server and its address, like nats=host:4222")?;
     let server = server.parse::<Server>().map_err(|error| error.to_string())?;

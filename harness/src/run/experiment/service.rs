@@ -1,4 +1,5 @@
-//! `queuebench load`, and what a run checks and says about the services of a profile.
+//! `queuebench load`, and what a run checks and says about the services of a profile. A service is the user's own
+//! consumer, which runs already behind a broker.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -57,7 +58,8 @@ pub(crate) struct ServiceOptions {
 }
 
 impl ServiceOptions {
-    /// The profile `name`, or else one steady phase, with the service's messages.
+    /// Reads the profile `name`, or with `None` makes one of a single steady phase. Gives it the service's messages,
+    /// the flags of the run and the drain deadline.
     pub(super) fn profile(
         &self,
         name: Option<&str>,
@@ -83,7 +85,7 @@ impl ServiceOptions {
         Ok(profile)
     }
 
-    /// Loads the service. `name` is that of the profile, if the user has named it.
+    /// Drafts a run that sends load to the service. `name` is the profile's name if the user gave one.
     pub(super) fn draft(
         &self,
         name: Option<&str>,
@@ -93,6 +95,7 @@ impl ServiceOptions {
         let subject = self.subject(&profile, servers)?;
         if let Some(config) = subject.service() {
             let commits = config.group.is_some() && config.terms().commits;
+            // The group's progress shows only when it commits, so the default drain must last until its next commit.
             if commits && name.is_none() && self.drain_deadline.is_none() {
                 profile.drain_deadline.0 = profile.drain_deadline.0.max(NEXT_COMMIT);
             }
@@ -103,6 +106,7 @@ impl ServiceOptions {
         Ok(Draft::rounds(COMPARED, vec![subject], profile, self.command(name)))
     }
 
+    /// Makes the subject that stands for the service, from its broker and the flags.
     fn subject(&self, profile: &Profile, servers: &ServerOptions) -> Result<SubjectRequest, Usage> {
         let (server, backend) = broker(servers)?;
         // The profile's table for the broker has the settings of its client.
@@ -132,6 +136,7 @@ impl ServiceOptions {
         settings.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
     }
 
+    /// Returns the `load` command that repeats the run, with the credentials in its headers hidden.
     fn command(&self, profile: Option<&str>) -> String {
         let mut command = "load".to_owned();
         for (key, value) in self.settings() {
@@ -161,18 +166,18 @@ impl ServiceOptions {
         command
     }
 
-    /// The group's name, or else the destination's, as far as a gate can spell it.
+    /// Names the subject after the consumer group, or else after the destination, in characters that a gate can spell.
     fn subject_name(&self) -> String {
         let name = self.group.as_ref().unwrap_or(&self.to).rsplit('/').next().unwrap_or_default();
         let words =
             name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty());
         let name: String = words.collect::<Vec<_>>().join("-").to_lowercase().chars().take(40).collect();
-        // `--at` and the reports would take the name of a backend for that.
+        // `--at` and the reports would mistake a subject with a backend's name for that backend.
         if name.is_empty() || name.parse::<Backend>().is_ok() { "service".to_owned() } else { name }
     }
 }
 
-/// `None` for an empty list, which sets no key.
+/// Makes a TOML array of the items' texts. Returns `None` for an empty list, which sets no key.
 fn list(items: &[impl ToString]) -> Option<Value> {
     if items.is_empty() {
         return None;
@@ -185,7 +190,8 @@ fn flag_of_key(key: &str) -> String {
     if key == "server" { "at".to_owned() } else { key.replace('_', "-") }
 }
 
-/// The one broker that `--at` names, or else the environment.
+/// Returns the service's broker, and the backend for a service on it. `--at` names the broker, or else the environment.
+/// Fails unless exactly one is named.
 fn broker(servers: &ServerOptions) -> Result<(Server, Backend), Usage> {
     let named: Vec<Backend> =
         servers.at.iter().filter_map(|text| text.split_once('=')?.0.parse().ok()).collect();
@@ -229,7 +235,8 @@ pub(super) fn check_flags(load: &LoadOptions, via: Via, subjects: &[SubjectReque
     Ok(())
 }
 
-/// Refuses a dump whose ids suffice for one trial, if a curve, a search or a hold would send them again.
+/// Refuses a file of messages whose ids the load would send twice to a destination that drops repeated ids. A curve, a
+/// search or a soak test counts too, since each trial begins with the first message again.
 pub(super) fn check_ids(point: &Point, task: &Task) -> Result<(), Usage> {
     let services = point.subjects.iter().filter_map(SubjectRequest::service);
     let mut headers = services.filter_map(|config| config.terms().id_header);

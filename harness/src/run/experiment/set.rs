@@ -14,7 +14,8 @@ use super::point::Point;
 use super::servers::ServerOptions;
 use super::usage::{Remarks, Usage};
 
-/// Checks the keys and values of `--set`. Returns them with the reading of each value that its key takes.
+/// Checks the keys and values of `--set`, and tells the user what each sets. Returns the assignments, with each value
+/// read as TOML or as a string, whichever its key accepts.
 pub(super) fn resolve(
     builder: &PointBuilder<'_>,
     servers: &ServerOptions,
@@ -24,7 +25,8 @@ pub(super) fn resolve(
     if assignments.is_empty() {
         return Ok(Vec::new());
     }
-    // A key may mend what the flags alone would get wrong, as `stamp=header` does for `--payload 10B`.
+    // This load is not checked, because a key may mend what the flags alone get wrong, as `stamp=header` does for
+    // `--payload 10B`.
     let Point { profile, subjects, .. } = builder.build_unchecked(&[], &[])?;
     let mut keys: Vec<Key> = Vec::new();
     for assignment in assignments {
@@ -44,7 +46,8 @@ pub(super) fn resolve(
     reading.map_err(|error| explain(&error, builder))
 }
 
-/// The flag of a key of the whole run. Such a flag does more than set its key.
+/// Returns the name of the flag that must be used instead of `--set` for this key, or `None` if `--set` may set it.
+/// Such a flag concerns the whole run, and does more than set its key.
 fn required_flag(key: &Key) -> Option<&'static str> {
     if key.place != Place::Profile {
         return None;
@@ -56,7 +59,8 @@ fn required_flag(key: &Key) -> Option<&'static str> {
     }
 }
 
-/// Blames the flags if they fail with and without the keys of `--set`, and otherwise those keys.
+/// Words the error of a load that fails with the keys of `--set`. If the load cannot be built with those keys nor
+/// without them, the flags are at fault and their error is returned. Otherwise `error` gets the keys in front.
 fn explain(error: &anyhow::Error, builder: &PointBuilder<'_>) -> anyhow::Error {
     let assignments = &builder.load.set;
     if builder.build(assignments, &[]).is_err()
@@ -93,7 +97,7 @@ pub(super) fn refuse_other_setter(
             _ => Ok(()),
         };
     }
-    // `--payload` sets only the size.
+    // `--payload` sets only the size, so the payload's other keys do not conflict with it.
     if matches!(&key.path[..], [_, table, inner, ..] if table == "payload" && inner != "size") {
         return Ok(());
     }

@@ -14,8 +14,11 @@ use super::gates::Gates;
 /// Time for one broker's start, warm-up and about a dozen trials.
 const BUDGET_PER_BROKER: Duration = Duration::from_secs(95);
 
-/// Changes `profile` if it is `standard`. `brokers` counts the subjects with servers, and `budget` is the flag's value.
-/// With a `reason` its trials become long. Returns what the user should be told.
+/// Fits the warm-up, the time budget and the trials' length of the profile `standard` to the run, and leaves any other
+/// profile alone. `brokers` counts the subjects with servers, and `budget` is the value of `--budget`.
+///
+/// With a `reason` for long trials, the profile gets the phases of `long`, and the result is a note for the user.
+/// Otherwise the result is `None`.
 pub(super) fn fit(
     profile: &mut Profile,
     brokers: usize,
@@ -45,7 +48,8 @@ pub(super) fn fit(
     )))
 }
 
-/// Why the short trials of `standard` would not do, as the end of a sentence.
+/// Returns why the run needs longer trials than `standard` has, as a clause to follow "because". Returns `None` if the
+/// short trials will do.
 pub(super) fn reason_for_long_trials(gates: &Gates, has_faults: bool) -> Option<&'static str> {
     if has_faults {
         return Some("a fault and the recovery need time");

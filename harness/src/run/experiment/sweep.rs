@@ -1,4 +1,5 @@
-//! `--sweep`: turns keys and values into points, and checks every point before anything starts.
+//! `--sweep`: turns keys and values into points, and checks every point before anything starts. An *axis* is one swept
+//! key with its values, and a *point* is the load for one combination of values.
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::SubjectRequest;
@@ -20,7 +21,8 @@ const DEPLOYMENTS_MAX: usize = 4;
 /// Keys that describe the whole run.
 const OF_THE_RUN: [&str; 6] = ["name", "description", "trials", "budget", "warm_up", "gates"];
 
-/// The axes and points of the sweep. `set` has the keys of `--set`, and `base` is the load without the sweep.
+/// Reads the axes of the sweep, and builds and checks a point for each combination of their values. `set` has the keys
+/// of `--set`, and `base` is the load without the sweep.
 pub(super) fn plan(
     builder: &PointBuilder<'_>,
     servers: &ServerOptions,
@@ -38,6 +40,7 @@ pub(super) fn plan(
         points.push(point);
     }
     check_deployments(&points, &base.subjects)?;
+    // Notes each subject that a swept key does not affect, for the record, and tells the user what is swept.
     for (key, axis) in keys.iter().zip(&axes) {
         for (index, subject) in base.subjects.iter().enumerate() {
             if key.reaches_subject(index) {
@@ -53,6 +56,7 @@ pub(super) fn plan(
     Ok((axes, points))
 }
 
+/// Parses the value of each `--sweep`. Refuses too many axes or points.
 fn read_axes(sweeps: &[String]) -> Result<Vec<Axis>, Usage> {
     if sweeps.len() > AXES_MAX {
         return Err(Usage::naming(|names| {
@@ -69,7 +73,7 @@ fn read_axes(sweeps: &[String]) -> Result<Vec<Axis>, Usage> {
     Ok(axes)
 }
 
-/// Reads `KEY=A,B`. Quantities are sorted, so that a line never turns back.
+/// Parses `KEY=A,B`. If all values are quantities, they are sorted, so that the line in a chart never turns back.
 fn read_axis(text: &str) -> Result<Axis, Usage> {
     let (key, list) = text.split_once('=').unwrap_or((text, ""));
     let key = key.trim();
@@ -85,6 +89,7 @@ fn read_axis(text: &str) -> Result<Axis, Usage> {
     Ok(Axis { key: key.to_owned(), numbers, values })
 }
 
+/// Refuses an axis with an empty key or value, a sweep of the seed, and values that would put a secret into the report.
 fn check_axis(key: &str, values: &[String]) -> Result<(), Usage> {
     if key.is_empty() || key != "seed" && values.iter().any(String::is_empty) {
         return Err(Usage::naming(|names| {
@@ -103,7 +108,7 @@ fn check_axis(key: &str, values: &[String]) -> Result<(), Usage> {
     Err(Usage::naming(|names| format!("{} {key}: {reason}", names.sweep)))
 }
 
-/// The values that `1..8` stands for, both ends included. Any other text stands for itself.
+/// Expands a range like `1..8` into its values, both ends included. Any other text is returned as the only value.
 fn expand_range(text: &str) -> Result<Vec<String>, Usage> {
     let Some((from, to)) = text.split_once("..") else { return Ok(vec![text.to_owned()]) };
     let from = from.trim();
@@ -124,7 +129,8 @@ fn expand_range(text: &str) -> Result<Vec<String>, Usage> {
     }
 }
 
-/// The place of a value on its axis, if it is a number, a share, a duration, a rate or a size.
+/// Returns a value as a number for its place on an axis, or `None` unless it is a number, a percentage, a duration, a
+/// rate or a size.
 #[expect(clippy::cast_precision_loss, reason = "a place on an axis")]
 fn quantity(text: &str) -> Option<f64> {
     let text = text.trim_matches(['"', '\'']);
@@ -158,7 +164,7 @@ fn find_keys(
         .collect();
     let mut keys: Vec<Key> = Vec::new();
     for axis in axes {
-        // Its first value stands for all.
+        // Only the key is checked here, so any of the axis's values will do.
         let assignment = Assignment::from_text(&axis.key, &axis.values[0], Origin::Sweep);
         let key = assignment.find_key(profile, subjects)?;
         if keys.iter().any(|earlier| earlier.overlaps(&key)) {
@@ -183,7 +189,7 @@ fn find_keys(
     Ok(keys)
 }
 
-/// The point at which each axis has its entry of `values`.
+/// Builds and checks the point at which each axis has its entry of `values`.
 fn build_point(
     builder: &PointBuilder<'_>,
     set: &[Assignment],
@@ -200,7 +206,8 @@ fn build_point(
     Ok(Point { values: values.to_vec(), ..builder.build(set, &swept)? })
 }
 
-/// Refuses a point that equals an `earlier` one, or whose faults need servers that were set up for them.
+/// Refuses a point that equals an `earlier` one. Also refuses a point with a link or disk fault of a kind that `base`,
+/// the load without the sweep, lacks: the servers are set up only for the faults of `base`.
 fn check_among_others(point: &Point, earlier: &[Point], base: &Point, axes: &[Axis]) -> Result<(), Usage> {
     if let Some(same) = earlier.iter().find(|other| has_same_load(other, point)) {
         let reason = format!("that is the same as {}", label(axes, &same.values));
@@ -223,6 +230,7 @@ fn refuse_point(axes: &[Axis], values: &[String], reason: &str) -> Usage {
     Usage::naming(|names| format!("{} at {}: {reason}", names.sweep, label(axes, values)))
 }
 
+/// Refuses a sweep in which a subject needs more than `DEPLOYMENTS_MAX` different sets of servers.
 fn check_deployments(points: &[Point], subjects: &[SubjectRequest]) -> Result<(), Usage> {
     for (index, subject) in subjects.iter().enumerate() {
         if count_deployments(points, index) > DEPLOYMENTS_MAX {

@@ -14,7 +14,8 @@ fn is_queue(subject: &SubjectRequest) -> bool {
     traits.has_consumers && !traits.has_own_processes
 }
 
-/// The backends for a profile that names no subjects. Its users and its operations tell what it is for.
+/// Chooses the backends for a profile that names no subjects: the cluster or the stores if its phases have operations,
+/// pipelines if it has simulated users, and otherwise the usual queues.
 fn default_backends(profile: &Profile) -> Vec<Backend> {
     let operations: Vec<&str> =
         profile.phases.iter().filter_map(|phase| phase.operation.as_deref()).collect();
@@ -46,12 +47,13 @@ pub(crate) fn subjects_of(
     names.iter().map(|name| SubjectRequest::new(name, profile, durability).map_err(Usage::new)).collect()
 }
 
-/// Whether one of them is the store of a load test.
+/// Whether one of the backends is a load test's own store.
 pub(super) fn has_test_store(backends: &[BackendName]) -> bool {
     backends.iter().any(|named| named.backend.family() == Family::TestStore)
 }
 
-/// The names of the profile's subjects, if it is a profile of the pipeline, the stores or the cluster.
+/// Returns the names of the profile's subjects if it is a profile of the pipeline, the stores or the cluster. Returns
+/// `None` if one of its subjects is a plain queue, or is invalid.
 pub(super) fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
     let subjects = subjects_of(profile, None).ok()?;
     if subjects.iter().any(is_queue) {
@@ -60,7 +62,8 @@ pub(super) fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
     Some(subjects.into_iter().map(|subject| subject.name).collect())
 }
 
-/// Warns if a profile of the pipeline is about to measure only queues, whose figures say nothing about it.
+/// Warns if a profile for pipelines, stores or the cluster is about to measure only plain queues, whose figures say
+/// nothing about those systems.
 pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest], remarks: Remarks<'_>) {
     let has_only_queues = subjects.iter().all(is_queue) && profile.users.is_empty();
     if has_only_queues && let Some(own) = own_subjects(profile) {
@@ -72,7 +75,9 @@ pub(super) fn warn_of_bare_queues(profile: &Profile, subjects: &[SubjectRequest]
     }
 }
 
-/// Names the response time for `p99` if nobody consumes. Beside a queue, each subject gets the meaning that it has.
+/// Makes a bare percentile like `p99` in the objective mean the response time if nothing consumes: there are no
+/// consumer `groups`, or no subject has consumers. If some subject has, the objective stays as it is, and each subject
+/// is judged by the meaning that suits it.
 pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest], groups: u16) {
     let has_no_consumers =
         !subjects.is_empty() && subjects.iter().all(|subject| !subject.backend.traits().has_consumers);

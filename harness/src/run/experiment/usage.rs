@@ -1,5 +1,5 @@
-//! What the user is told about a request: its mistakes, and how it was read. The command line names a setting by its flag, and a
-//! load test by its method.
+//! What the user is told about a request: its mistakes, and how it was read. The command line names a setting by its
+//! flag, and a load test by its method.
 
 /// What the command line, or a load test, calls each setting that both have.
 pub(crate) struct Names {
@@ -68,18 +68,20 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// A message that reads the same for both.
+    /// Makes an error whose message is the same for the command line and for a load test.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         let message = message.into();
         Self { for_command: message.clone(), for_library: message }
     }
 
-    /// A message that names settings. `message` is called once for each front end.
+    /// Makes an error whose message names settings. `message` is called twice: with the names of the flags, and with
+    /// those of the methods of `LoadTest`.
     pub(crate) fn naming(message: impl Fn(&Names) -> String) -> Self {
         Self { for_command: message(&FLAGS), for_library: message(&METHODS) }
     }
 
-    /// Fails with the problem that `find` returns. Only its words may depend on the names.
+    /// Fails with the problem that `find` returns, and passes if it returns `None`. `find` is called with the names of
+    /// the flags and with those of the methods, and must find the same problem both times.
     pub(crate) fn check(find: impl Fn(&Names) -> Option<String>) -> Result<(), Self> {
         match find(&FLAGS).zip(find(&METHODS)) {
             Some((for_command, for_library)) => Err(Self { for_command, for_library }),

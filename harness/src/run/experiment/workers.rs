@@ -11,13 +11,14 @@ const DRAIN_MAX: Duration = Duration::from_secs(600);
 /// What a profile accepts.
 const DRAIN_DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 
-/// The rate that keeps the workers busy when there are most of them; `None` if consumers do not work.
+/// Returns the messages per second that the workers can finish when the load has the most consumers. Returns `None` if
+/// the consumers spend no time on a message.
 pub(super) fn highest_limit_per_s(profile: &Profile) -> Option<f64> {
     let at_start_per_s = profile.worker_limit_per_s()?;
     Some(at_start_per_s * f64::from(profile.most_consumers()) / f64::from(profile.workload.consumers.max(1)))
 }
 
-/// The rate of an open phase, unless it changes.
+/// Returns the rate per second of an open phase, or `None` if the phase is closed or its rate changes.
 pub(super) fn constant_rate(phase: &Phase) -> Option<f64> {
     match phase.rate {
         Some(RateShape::Constant(rate)) if phase.model == Model::Open => Some(rate.get()),
@@ -25,7 +26,7 @@ pub(super) fn constant_rate(phase: &Phase) -> Option<f64> {
     }
 }
 
-/// How long the workers need after the last phase, at least.
+/// Estimates how long overloaded workers need for their backlog after the last phase, up to `DRAIN_MAX`.
 pub(super) fn time_behind(profile: &Profile) -> Duration {
     let Some(limit_per_s) = highest_limit_per_s(profile) else { return Duration::ZERO };
     let mut behind_s = 0.0_f64;
@@ -37,7 +38,8 @@ pub(super) fn time_behind(profile: &Profile) -> Duration {
     Duration::from_secs_f64(behind_s.min(DRAIN_MAX.as_secs_f64()).ceil())
 }
 
-/// Gives slow or overloaded workers the time to finish. Without it, delivery could not be verified.
+/// Lengthens the drain deadline so that slow or overloaded workers can finish. Otherwise delivery could not be
+/// verified.
 pub(super) fn allow_for_work(profile: &mut Profile) {
     // The last message may wait behind others that its consumer holds.
     let for_last_message = match &profile.consumer {
@@ -49,7 +51,8 @@ pub(super) fn allow_for_work(profile: &mut Profile) {
     profile.drain_deadline.0 = profile.drain_deadline.0.max(needed);
 }
 
-/// Kafka waits 45 s for a killed consumer, and so does the default `drain_deadline`. The others then need time to take over.
+/// Lengthens the default drain deadline if a fault kills a consumer of Kafka. Kafka waits 45 s for that consumer, which
+/// is the whole default deadline, and the other consumers then need time to take over.
 pub(super) fn allow_for_session(profile: &mut Profile, subjects: &[SubjectRequest]) {
     const SESSION: Duration = Duration::from_secs(45);
     const TAKING_OVER: Duration = Duration::from_secs(15);

@@ -1,4 +1,7 @@
 //! What the releases of an upgrade mean for a load: which of them cannot run it, and what the user should know.
+//!
+//! A *path* is the releases that a server goes through, and a *step* is the change to one of them. A *class* is a
+//! durability class: what an acknowledged message survives.
 
 use indexmap::IndexSet;
 use queuebench_harness::profile::Profile;
@@ -10,7 +13,8 @@ use crate::run::experiment::point::Point;
 use crate::run::experiment::secrets;
 
 impl Target {
-    /// As [`upgrade_path`](Self::upgrade_path), if every release can run the load and take its settings.
+    /// Returns the releases that the profile's upgrades take these servers through. The error says why one of them
+    /// cannot run the load or take its settings.
     pub(crate) fn checked_path(&self, profile: &Profile) -> Result<Vec<Release>, String> {
         let path = self.upgrade_path(&profile.faults)?;
         let has_delay = profile.consumer.as_ref().is_some_and(|consumer| !consumer.delay.0.is_zero());
@@ -25,7 +29,9 @@ impl Target {
         Ok(path)
     }
 
-    /// `--allow-programs` shows and covers only the subject's settings, and the record hides passwords only there.
+    /// Refuses the server settings of a step if they are invalid, weaken a class that the user asked for, or could run
+    /// a command. Such a setting passes only if the subject has the same value and it holds no password:
+    /// `--allow-programs` covers only the subject's settings, and the record hides passwords only there.
     fn check_settings(&self, release: &Release) -> Result<(), String> {
         if !release.has_settings() {
             return Ok(());
@@ -52,7 +58,7 @@ impl Target {
         Ok(())
     }
 
-    /// The weakest class of one server along `path`, if it is below the class that the server begins with.
+    /// Returns the weakest class that these servers have along `path`, or `None` if it is not below their first class.
     pub(crate) fn weakened_class(&self, path: &[Release]) -> Option<Durability> {
         let own = &self.deployment.setup;
         let weakest = path.iter().map(|release| self.class_with(&release.setup(own.clone()))).min()?;
@@ -79,14 +85,16 @@ impl Target {
         }
     }
 
-    /// What an acknowledgement of one server survives with this setup.
+    /// Returns what an acknowledgement of one server survives with this setup. If the settings do not decide that, it
+    /// is the class of the deployment.
     fn class_of_settings(&self, setup: &ServerSetup) -> Durability {
         let ours = self.deployment.durability;
         let settings = setup.settings_for(self.server).ok().flatten();
         settings.and_then(|settings| settings.durability(ours)).unwrap_or(ours)
     }
 
-    /// The makers' advice against a step from `first` along `path`, and durability that the path weakens.
+    /// Returns warnings about the upgrade from `first` along `path`: the advice of the server's makers against a step,
+    /// and any durability that is lost.
     pub(crate) fn cautions(&self, first: &Release, path: &[Release]) -> Vec<String> {
         let mut cautions = first.advice(path);
         if let Some(class) = self.weakened_class(path) {
@@ -115,7 +123,7 @@ fn class_name(class: Durability) -> &'static str {
     }
 }
 
-/// The cautions that are known before any server starts.
+/// Collects the warnings about the upgrades of all points that are known before any server starts, each once.
 pub(crate) fn upgrade_cautions(points: &[Point]) -> IndexSet<String> {
     let mut cautions = IndexSet::new();
     for Point { profile, subjects, .. } in points {

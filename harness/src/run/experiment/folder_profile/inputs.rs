@@ -9,7 +9,8 @@ use queuebench_harness::units::Size;
 use queuebench_reports::folder::RunFolder;
 
 pub(super) const FOLDER: &str = "inputs";
-/// For all files of a run together. Every run keeps its own copies, and a bug report must stay small enough to attach.
+/// The limit for all copies of a run together. Every run keeps its own, and a bug report must stay small enough to
+/// attach.
 const BYTES_MAX: u64 = 16 << 20;
 /// A longer name loses its beginning, and keeps its extension.
 const NAME_CHARS_MAX: usize = 60;
@@ -31,7 +32,8 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    /// Copies the file at `path`, unless it was met before.
+    /// Copies the file at `path` into the run's folder, unless it was met before. Returns the name of the copy, or why
+    /// there is none.
     pub(super) fn add(&mut self, run: &RunFolder, path: &Path) -> anyhow::Result<Input> {
         if let Some(input) = self.find(path) {
             return Ok(input.clone());
@@ -49,7 +51,8 @@ impl Inputs {
         Ok(input)
     }
 
-    /// Leaves out the profile's messages if they are a dump that has a credential among its headers.
+    /// Marks the profile's file of messages as left out if a header in it is a credential, so that `add` does not copy
+    /// it.
     pub(super) fn withhold_credentials(&mut self, profile: &Profile) {
         let Some(path) = profile.workload.message.as_ref().map(|message| &message.path) else { return };
         // A file that gets no copy anyway is not worth reading.
@@ -64,7 +67,7 @@ impl Inputs {
         }
     }
 
-    /// The name of a file's copy below the run's folder.
+    /// Returns the name of a file's copy below the run's folder, or `None` if the file was not copied.
     pub(super) fn copy_of(&self, path: &Path) -> Option<&String> {
         match self.find(path)? {
             Input::Copied(name) => Some(name),
@@ -77,7 +80,7 @@ impl Inputs {
         self.known.iter().find(|(known, _)| *known == path).map(|(_, input)| input)
     }
 
-    /// Tells the user what the folder has of their messages, and what it lacks.
+    /// Returns notes for the user on which of their files the folder holds, and which it lacks.
     pub(super) fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.known.iter().any(|(_, input)| matches!(input, Input::Copied(_))) {
@@ -95,17 +98,18 @@ impl Inputs {
     }
 }
 
-/// The same for every way to name one file.
+/// Returns a path that is the same for every way to name one file.
 pub(super) fn identity(path: &Path) -> PathBuf {
+    // This process works for a runner (`--on`), so the path is one of the runner's machine and is resolved as text.
     if let Some(RunnerFiles { current, .. }) = RunnerFiles::of_process() {
         return RunnerFiles { copies: "/".into(), current: current.clone() }.copy_of(path);
     }
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
-/// The file's content, or why it is not copied.
+/// Reads a regular file of at most `room` bytes. The error says why the file is not copied.
 fn read_within(path: &Path, room: u64) -> Result<Vec<u8>, String> {
-    // The trials still need what a pipe holds, and a device has no end.
+    // Reading a pipe would take away what the trials need, and a device has no end.
     if !path.is_file() {
         return Err("it is not a regular file".to_owned());
     }
@@ -118,7 +122,7 @@ fn read_within(path: &Path, room: u64) -> Result<Vec<u8>, String> {
     Ok(content)
 }
 
-/// A name that needs no quotes in a shell or in a list of swept values.
+/// Turns the file's name into one that needs no quotes in a shell or in a list of swept values.
 fn plain_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let excess = name.chars().count().saturating_sub(NAME_CHARS_MAX);

@@ -40,7 +40,7 @@ impl Kubectl {
             command.kill_on_drop(true).spawn().context("cannot run kubectl, which must be on the PATH")?;
         let call = async {
             if let (Some(mut pipe), Some(input)) = (child.stdin.take(), input) {
-                // If it has ended already, its own message says why.
+                // A write fails if `kubectl` has ended already, and its own message then says why.
                 let _ = pipe.write_all(input.to_string().as_bytes()).await;
             }
             child.wait_with_output().await

@@ -1,4 +1,4 @@
-//! Names the credentials that work on the runner, and that `--on` does not send.
+//! Names the credentials that work on the user's own machine, and that `--on` does not send to the other machines.
 
 use std::path::Path;
 
@@ -11,7 +11,8 @@ use super::On;
 /// The settings of a subject that may name a certificate, a key or a file with a log-in.
 const SETTINGS_WITH_FILES: [&str; 3] = ["tls", "auth", "properties"];
 
-/// `None` if nothing stays behind.
+/// Returns a warning that names the variables and files with credentials that `--on` does not send, and says how to
+/// provide them. Returns `None` if there are none.
 pub(crate) fn warning(
     on: &On,
     addresses: &[(Server, String)],

@@ -1,4 +1,4 @@
-//! The Job of a run.
+//! Builds the manifest of the Kubernetes Job that runs a run's shards.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub(crate) struct JobOptions<'a> {
 }
 
 impl JobOptions<'_> {
-    /// Needs no cluster, and `kubectl` only for a pod template.
+    /// Builds the Job's manifest, with one pod for each shard. It contacts no cluster, and calls `kubectl` only to
+    /// merge a pod template.
     pub(crate) async fn manifest(&self, kubectl: &Kubectl) -> anyhow::Result<Value> {
         let name = self.name;
         let labels = json!({ "app.kubernetes.io/name": "queuebench", "app.kubernetes.io/instance": name });

@@ -13,12 +13,13 @@ pub(crate) struct Ssh {
 }
 
 impl Ssh {
-    /// Shards go to the hosts in turn.
+    /// Returns the host of a shard. Shards go to the hosts in turn.
     pub(crate) fn host(&self, shard: u16) -> &str {
         &self.hosts[usize::from(shard) % self.hosts.len()]
     }
 
-    /// The name of a shard's machine, and the command that starts its agent.
+    /// Returns the name of a shard's machine for messages, and the `ssh` command that starts `program` there as the
+    /// shard's agent.
     pub(crate) fn agent(&self, shard: u16, program: &str) -> (String, Command) {
         let host = self.host(shard);
         let mut command = Command::new("ssh");
