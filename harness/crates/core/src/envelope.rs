@@ -87,7 +87,7 @@ impl Envelope {
         put(buffer, start + offset::CHECKSUM, checksum.to_le_bytes());
     }
 
-    /// Its bytes in front of `body`, with the checksum left at 0.
+    /// Encodes the envelope for a message with this `body`. The checksum is left at 0 for the caller to fill in.
     #[inline]
     fn head(&self, body: &[u8]) -> [u8; LEN] {
         let total = u32::try_from(LEN + body.len()).expect("profiles bound a payload far below 4 GiB");
@@ -103,12 +103,15 @@ impl Envelope {
         head
     }
 
-    /// The trial id of one process among several that may follow the same plan. It keeps the upper half of the plan's.
+    /// Derives the trial id of one process from the id in its plan. The lower half is random, so two processes with the
+    /// same plan can tell their messages apart. The upper half stays, so each can recognise that the other has its
+    /// plan.
     pub fn id_of_process(of_plan: u64, random: u64) -> u64 {
         of_plan ^ (random >> 32)
     }
 
-    /// Whether a stray message comes from another process with the same plan.
+    /// Whether a stray message comes from another process with the same plan, which shows that a shard was started
+    /// twice.
     #[cold]
     pub(crate) fn is_of_same_plan(payload: &[u8], trial_id: u64) -> bool {
         if payload.len() < LEN || u32_at(payload, offset::MAGIC) != MAGIC {
@@ -118,7 +121,8 @@ impl Envelope {
         u64_at(payload, offset::TRIAL_ID) >> 32 == trial_id >> 32
     }
 
-    /// The producer and sequence that a corrupted payload names, if it still has this trial's id.
+    /// Reads the producer and sequence from a corrupted payload. Returns `None` if the payload is too short, or does
+    /// not have this trial's id.
     pub(crate) fn claimed_identity(payload: &[u8], trial_id: u64) -> Option<(u16, u64)> {
         if payload.len() < LEN || u64_at(payload, offset::TRIAL_ID) != trial_id {
             return None;
@@ -139,7 +143,8 @@ impl Envelope {
         Self::check(head, xxh3_64(&payload[offset::TRIAL_ID..]), payload.len(), trial_id)
     }
 
-    /// Reads the `head` of a message that has this `checksum`, and this `length` with its head.
+    /// Checks the encoded envelope `head`, and decodes it if the message is intact and of this trial. `checksum` and
+    /// `length` are computed from the message as it arrived, and `length` includes the envelope.
     #[inline]
     fn check(head: &[u8], checksum: u64, length: usize, trial_id: u64) -> Received {
         let has_magic = u32_at(head, offset::MAGIC) == MAGIC;
@@ -148,7 +153,7 @@ impl Envelope {
             && has_magic;
         let is_of_this_trial = u64_at(head, offset::TRIAL_ID) == trial_id;
         if !is_intact {
-            // The damage may have hit either of the two.
+            // The damage may have hit the trial id or the magic, so either one is enough to call the message ours.
             return if is_of_this_trial || has_magic { Received::Corrupted } else { Received::Stray };
         }
         if !is_of_this_trial {
@@ -173,7 +178,8 @@ const SEQUENCE_DIGITS: Range<usize> = 22..ID_LEN;
 
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// A message's id: sixteen digits of the trial, four of the producer, fourteen of the sequence, two dashes.
+/// Formats a message's id: the trial, the producer and the sequence as 16, 4 and 14 hexadecimal digits, joined by
+/// dashes.
 #[inline]
 pub(crate) fn message_id(trial: u64, producer: u16, sequence: u64) -> [u8; ID_LEN] {
     let mut text = [b'-'; ID_LEN];
@@ -192,7 +198,7 @@ fn write_hex(digits: &mut [u8], mut value: u64) {
     }
 }
 
-/// The producer and the sequence in a [`message_id`] of this trial; `None` for any other id.
+/// Reads the producer and the sequence from a [`message_id`] of this trial. Returns `None` for any other id.
 pub(crate) fn read_message_id(id: &str, trial: u64) -> Option<(u16, u64)> {
     if id.len() != ID_LEN || read_hex(id, TRIAL_DIGITS)? != trial {
         return None;
@@ -202,7 +208,7 @@ pub(crate) fn read_message_id(id: &str, trial: u64) -> Option<(u16, u64)> {
     Some((producer, sequence))
 }
 
-/// The hexadecimal number at these `digits` of `text`.
+/// Parses the range `digits` of `text` as a hexadecimal number; `None` if it is not one.
 fn read_hex(text: &str, digits: Range<usize>) -> Option<u64> {
     u64::from_str_radix(text.get(digits)?, 16).ok()
 }

@@ -1,4 +1,6 @@
-//! What was acknowledged and what arrived, and what that proves.
+//! Records which messages were acknowledged and which arrived, and finds the lost, duplicated and reordered ones.
+//!
+//! A message is identified by its producer and its sequence, which is its number among that producer's messages.
 //!
 //! Each producer records the outcome of its sequences ([`ProducerLedger`]), and each consumer what it received
 //! ([`ConsumerLedger`]). Nothing is shared while the load runs; [`Ledger::judge`] joins them afterwards. A sequence
@@ -47,7 +49,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Adds the producers and consumers of `other` as they are. An error names the producer that both claim.
+    /// Moves the producers and consumers of `other` into this ledger, without joining any receipts. Fails if both
+    /// ledgers have a producer with the same number.
     fn merge(&mut self, other: Self) -> Result<(), String> {
         for (id, producer) in other.producers {
             if self.producers.insert(id, producer).is_some() {
@@ -60,11 +63,11 @@ impl Ledger {
         Ok(())
     }
 
-    /// Joins the ledger of another shard of the same trial. The first consumer of each topic and group gets the receipts of all, so
-    /// memory does not grow with the number of consumers.
+    /// Adds the ledger of another shard of the same trial. The first consumer of each topic and group takes over the
+    /// receipts of the group's other consumers, so memory does not grow with the number of consumers.
     ///
     /// # Errors
-    /// Names the producer that both claim.
+    /// Fails if both ledgers have a producer with the same number.
     pub fn absorb(&mut self, mut other: Self) -> Result<(), String> {
         // By topic and group: where its first consumer stands in `self.consumers`.
         let mut firsts = HashMap::new();
@@ -83,13 +86,14 @@ impl Ledger {
         self.merge(other)
     }
 
-    /// Received messages that another process sent by the same plan.
+    /// Counts the received messages that another process sent by the same plan. Any such message shows that a shard was
+    /// started twice.
     pub fn strays_of_same_plan(&self) -> u64 {
         self.consumers.iter().map(|consumer| consumer.of_same_plan).sum()
     }
 
-    /// The promise that applies to a load with or without keys. A backend may distribute messages without a key as it
-    /// likes, so it promises no order for them.
+    /// Returns the backend's promise as it applies to a load with or without keys. A backend may distribute messages
+    /// without a key as it likes, so it promises no order for them.
     pub fn promise_to(has_keys: bool, promise: queue::Promise) -> queue::Promise {
         queue::Promise { ordered_per_key: promise.ordered_per_key && has_keys, ..promise }
     }
@@ -106,8 +110,10 @@ impl Ledger {
         delivery
     }
 
-    /// The counts, without violations.
+    /// Counts the messages by outcome, summing the receipts of all `groups`. The verdict is left at `Kept`: the caller
+    /// checks the counts for violations.
     fn count(&self, promise: queue::Promise, groups: u16) -> Delivery {
+        // Some backends keep the order of a key only while a group has a single consumer.
         let ordered_per_key = promise.ordered_per_key
             && (self.has_one_consumer_in_each_group() || promise.ordered_among_consumers);
         let mut lost = 0;
@@ -155,7 +161,8 @@ impl Ledger {
         true
     }
 
-    /// Each broken promise. Missing messages are a violation only if consumers saw the end.
+    /// Lists the ways in which the counts in `delivery` break `promise`. `saw_end` says whether the consumers read the
+    /// queue to its end. If they did not, missing messages may only be late, and are no violation.
     fn violations(
         &self,
         delivery: &Delivery,
@@ -172,7 +179,7 @@ impl Ledger {
             add_violation(&mut broken, ViolationKind::Duplicated, delivery.duplicated, DUPLICATED);
         }
         if delivery.promise.ordered_per_key {
-            // No queue promises order for redelivered messages.
+            // No queue promises order for a message that it redelivered or never acknowledged.
             let excused = delivery.reordered_redelivered + self.overtaken_in_doubt();
             add_violation(
                 &mut broken,
@@ -184,7 +191,8 @@ impl Ledger {
         add_violation(&mut broken, ViolationKind::Altered, delivery.corrupted, ALTERED);
         add_violation(&mut broken, ViolationKind::Resurrected, delivery.resurrected, RESURRECTED);
         if owes_every_message && delivery.lost > 0 {
-            // `lost` has a message once for each group that misses it.
+            // `lost` counts a message once for each group that misses it. Without the messages that all groups miss,
+            // this leaves those that one group missed and another received.
             let skipped = delivery.lost - self.never_received(groups) * u64::from(groups);
             add_violation(&mut broken, ViolationKind::Lost, skipped, SKIPPED);
         }
@@ -192,8 +200,8 @@ impl Ledger {
         broken
     }
 
-    /// The reordered messages that were never acknowledged. The client had given them up, for example with a connection
-    /// that it replaced, and a server keeps order only within one connection.
+    /// Counts the reordered messages whose publish was never acknowledged. They break no promise: the client had given
+    /// them up, for example with a connection that it replaced, and a server keeps order only within one connection.
     fn overtaken_in_doubt(&self) -> u64 {
         let mut in_doubt = 0;
         for (id, overtaken) in self.consumers.iter().flat_map(|consumer| &consumer.overtaken) {
@@ -204,7 +212,7 @@ impl Ledger {
         in_doubt
     }
 
-    /// The number of rejected messages by reason, in the server's words if the client has noted them.
+    /// Counts the rejected messages by reason. A reason is in the server's own words if `errors` has them.
     pub(crate) fn rejections(&self, errors: &queue::ClientErrors) -> BTreeMap<String, u64> {
         let mut all = BTreeMap::new();
         for &(reason, count) in self.producers.values().flat_map(ProducerLedger::reasons) {
@@ -219,7 +227,7 @@ impl Ledger {
         all
     }
 
-    /// Acknowledged messages that no group received.
+    /// Counts the acknowledged messages that no group received.
     fn never_received(&self, groups: u16) -> u64 {
         let receipts = Receipts::in_ledger(self);
         let mut missing = 0;
@@ -230,7 +238,7 @@ impl Ledger {
         missing
     }
 
-    /// Positions of a log at which readers found different messages.
+    /// Counts the positions (partition and offset) at which two reads of the same topic found different messages.
     fn diverged(&self) -> u64 {
         let mut readers = Vec::from_iter(&self.consumers);
         readers.sort_by_key(|reader| reader.topic());
@@ -238,7 +246,8 @@ impl Ledger {
         topics.map(|readers| LogView::diverged(readers.iter().map(|reader| &reader.log))).sum()
     }
 
-    /// How often a reader went back in a log without a redelivery flag. At-least-once delivery allows it.
+    /// Counts how often a consumer went back to an earlier offset without a redelivery flag. At-least-once delivery
+    /// allows such a jump.
     pub(crate) fn jumps_back(&self) -> u64 {
         self.consumers.iter().map(|consumer| consumer.log.jumps_back()).sum()
     }
@@ -251,7 +260,7 @@ fn add_violation(violations: &mut Vec<Violation>, kind: ViolationKind, count: u6
     }
 }
 
-/// What the record calls a promise of delivery.
+/// Returns the name under which a delivery promise is stored in the record.
 fn recorded_name(promise: queue::DeliveryPromise) -> &'static str {
     match promise {
         queue::DeliveryPromise::AtMostOnce => "at-most-once",

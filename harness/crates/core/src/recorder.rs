@@ -1,9 +1,10 @@
 //! Records latencies and counts while the load runs.
 //!
-//! Each thread has recorders of its own; nothing is shared but the counters in
-//! `Progress` and what shows an outage, such as the gaps of each topic and partition. All is merged after the trial.
-//! Histograms hold nanoseconds at three digits for the
-//! phases, two digits for the windows of the time series.
+//! Each thread has recorders of its own, which are merged after the trial. Threads share only the counters in
+//! `Progress` and the records that show an outage, such as the gaps of each topic and partition.
+//!
+//! A message is *due* when the plan wants it sent. A *window* is one step of the time series. Histograms hold
+//! nanoseconds, with three significant digits for a phase and two for a window.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,7 +27,7 @@ pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
 pub(crate) use windows::WindowSeries;
 pub use windows::{WindowClock, Windows};
 
-/// An empty histogram of a window.
+/// Creates an empty histogram for the latencies of one window.
 pub(crate) fn window_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, HIGHEST_NS, 2).expect("the bounds are constants that fit")
 }
@@ -47,7 +48,7 @@ pub(crate) struct SendRecorder {
 }
 
 impl SendRecorder {
-    /// For `phases` phases.
+    /// Creates an empty recorder for a trial with `phases` phases.
     pub(crate) fn new(phases: usize, windows: Windows) -> Self {
         Self {
             schedule_lag: (0..phases).map(|_| new_histogram()).collect(),
@@ -58,7 +59,7 @@ impl SendRecorder {
         }
     }
 
-    /// A message of `phase` that was due at `due` goes out at `now`.
+    /// Records that a message of `phase` was sent at `now`, and its lag: how long after `due` that was.
     pub(crate) fn send(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let lag = now.saturating_sub(due);
         self.schedule_lag[phase].saturating_record(lag.max(1));
@@ -70,7 +71,7 @@ impl SendRecorder {
         }
     }
 
-    /// `count` messages of `phase` went out without lag, the last of them at `now`.
+    /// Records that `count` messages of `phase` were sent without lag, the last of them at `now`.
     pub(crate) fn send_on_time(&mut self, phase: usize, now: Nanos, count: u64) {
         self.schedule_lag[phase].saturating_record_n(1, count);
         self.sent[phase] += count;
@@ -97,7 +98,7 @@ pub(crate) struct AckRecorder {
 }
 
 impl AckRecorder {
-    /// For `phases` phases.
+    /// Creates an empty recorder for a trial with `phases` phases.
     pub(crate) fn new(phases: usize, windows: Windows) -> Self {
         Self {
             response: (0..phases).map(|_| new_histogram()).collect(),
@@ -109,13 +110,14 @@ impl AckRecorder {
         }
     }
 
-    /// A message of `phase` is acknowledged at `now`.
+    /// Records an acknowledgement at `now`, with its service time (from `sent`) and its response time (from `due`).
     pub(crate) fn acknowledge(&mut self, phase: usize, due: Nanos, sent: Nanos, now: Nanos) {
         self.service[phase].saturating_record(now.saturating_sub(sent).max(1));
         self.respond(phase, due, now);
     }
 
-    /// Records the response time of a message that is acknowledged at `now`, and no service time.
+    /// Records the response time (from `due`) of a message that is acknowledged at `now`. A closed phase calls this in
+    /// place of `acknowledge`, and so records no separate service time.
     #[inline]
     pub(crate) fn respond(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let response = now.saturating_sub(due);
@@ -128,12 +130,13 @@ impl AckRecorder {
         }
     }
 
-    /// A request of `phase` got no answer until `now`, and was given up. The caller also counts it as refused or unknown.
+    /// Records how long a request of `phase` had waited when it was given up at `now`. The caller must also count it as
+    /// refused or unknown.
     pub(crate) fn time_out(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.note_time_out(phase, due, now);
     }
 
-    /// A message of `phase` was refused at `now`.
+    /// Counts a message of `phase` that was refused at `now`.
     pub(crate) fn reject(&mut self, phase: usize, now: Nanos) {
         self.rejected[phase] += 1;
         self.windows.fail(now);
@@ -142,7 +145,7 @@ impl AckRecorder {
         }
     }
 
-    /// The outcome of `count` messages of `phase` stays unknown.
+    /// Counts `count` messages of `phase` whose outcome stays unknown.
     pub(crate) fn leave_unknown(&mut self, phase: usize, count: u64) {
         self.unknown[phase] += count;
         if let Some(counters) = self.windows.counters_of(phase) {
@@ -150,7 +153,7 @@ impl AckRecorder {
         }
     }
 
-    /// A message of `phase` that was due at `due` was refused at `now`.
+    /// Counts a refused message as `reject` does, and also by its due time if the trial looks for faults or outages.
     pub(crate) fn reject_due(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.reject(phase, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
@@ -169,12 +172,12 @@ pub struct ReceiveRecorder {
 }
 
 impl ReceiveRecorder {
-    /// For `phases` phases.
+    /// Creates an empty recorder for a trial with `phases` phases.
     pub fn new(phases: usize, windows: Windows) -> Self {
         Self { end_to_end: (0..phases).map(|_| new_histogram()).collect(), windows }
     }
 
-    /// A message of `phase` is received at `now`.
+    /// Records the end-to-end latency, from `due` to `now`, of a received message of `phase`.
     #[inline]
     pub fn receive(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let end_to_end = now.saturating_sub(due);
@@ -184,12 +187,13 @@ impl ReceiveRecorder {
         self.count_over_time(phase, due, now);
     }
 
-    /// A worker begins the first attempt at a job of `phase` at `now`. The job then leaves the backlog.
+    /// Records that a worker began the first attempt at a job of `phase` at `now`. The job then leaves the backlog.
     pub(crate) fn take(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.note_taken(phase, due, now);
     }
 
-    /// As [`receive`](Self::receive), for a message that belongs into no phase's latencies.
+    /// Records a receipt in the series over time, but keeps it out of its phase's latencies and counters. This is for a
+    /// job that was acknowledged without work, after its closed phase had ended.
     pub(crate) fn receive_uncounted(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.count_over_time(phase, due, now);
         self.windows.leave_out(phase);
@@ -219,7 +223,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Adds to a counter of which the caller is the only writer.
+    /// Adds `n` to a counter. The caller must be its only writer, since the load and the store are not one atomic step.
     pub(crate) fn add(counter: &AtomicU64, n: u64) {
         counter.store(counter.load(Ordering::Relaxed) + n, Ordering::Release);
     }

@@ -1,7 +1,8 @@
 //! Where a message carries its envelope: in front of its body, or in a header.
 //!
-//! Headers are text, so one holds the envelope's bytes as hexadecimal digits. Its checksum is the hash of the body, seeded
-//! with the hash of the envelope from offset 8 on. So nobody has to join the two parts.
+//! Headers are text, so a header holds the envelope's bytes as hexadecimal digits. The checksum is then the hash of the
+//! body, seeded with the hash of the envelope from offset 8 on. So envelope and body need not be copied into one
+//! buffer.
 
 use bytes::{Bytes, BytesMut};
 use queuebench_queue::message::{Headers, Message};
@@ -42,7 +43,8 @@ impl Stamp {
         *self == Self::Body
     }
 
-    /// Looks for the envelope of a received message where this stamp has it.
+    /// Looks for the envelope of a received message, in its body or in its header as `self` says. It is not checked
+    /// yet.
     #[inline]
     pub(crate) fn find(self, message: &Message) -> Stamped<'_> {
         match self {
@@ -51,14 +53,14 @@ impl Stamp {
         }
     }
 
-    /// The body of an intact message.
+    /// Returns the body without the envelope. The message must be intact.
     pub(crate) fn body(self, message: &Message) -> Bytes {
         let start = if self.is_in_body() { LEN } else { 0 };
         message.payload.slice(start..)
     }
 }
 
-/// Whether a message is an intact one of the trial that it names, wherever its stamp is.
+/// Whether a message is an intact one of any queuebench trial, with its envelope either in the body or in a header.
 pub fn is_of_a_run(message: &Message) -> bool {
     for stamp in [Stamp::Body, Stamp::Header] {
         let stamped = stamp.find(message);
@@ -73,6 +75,7 @@ pub fn is_of_a_run(message: &Message) -> bool {
     false
 }
 
+/// Finds and decodes the envelope in the header `HEADER_NAME`.
 fn find_in_header(message: &Message) -> Stamped<'_> {
     // Some client libraries change the case of a name.
     let header = message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(HEADER_NAME.as_bytes()));
@@ -83,7 +86,7 @@ fn find_in_header(message: &Message) -> Stamped<'_> {
     }
 }
 
-/// The envelope's bytes in the value of a header.
+/// Decodes the hexadecimal value of the header into the envelope's bytes; `None` if its length or a digit is wrong.
 fn decode(digits: &[u8]) -> Option<[u8; LEN]> {
     if digits.len() != Stamp::HEADER_LEN {
         return None;
@@ -96,7 +99,8 @@ fn decode(digits: &[u8]) -> Option<[u8; LEN]> {
     Some(head)
 }
 
-/// Only lower case is accepted: we write no other, so any other was altered on its way.
+/// Returns the value of a hexadecimal digit; `None` for any other byte. We write only lower case, so an upper-case
+/// digit was altered on its way, and is refused too.
 #[inline]
 fn digit_value(digit: u8) -> Option<u8> {
     match digit {
@@ -106,13 +110,14 @@ fn digit_value(digit: u8) -> Option<u8> {
     }
 }
 
-/// The checksum of a message whose envelope is in a header.
+/// Computes the checksum of a message whose envelope is in a header.
 fn checksum(head: &[u8; LEN], body: &[u8]) -> u64 {
     xxh3_64_with_seed(body, xxh3_64(&head[offset::TRIAL_ID..]))
 }
 
 impl Stamped<'_> {
-    /// As [`Envelope::open`].
+    /// Checks whether the message is intact and of this trial, and decodes its envelope if so. An unreadable header
+    /// makes it corrupted, and a missing header makes it stray.
     #[inline]
     pub(crate) fn open(&self, trial_id: u64) -> Received {
         match self {
@@ -125,7 +130,7 @@ impl Stamped<'_> {
         }
     }
 
-    /// Bytes that begin with the envelope, if there is one.
+    /// Returns bytes that begin with the envelope. They are empty if its header is missing or unreadable.
     pub(crate) fn head(&self) -> &[u8] {
         match self {
             Self::InBody(payload) => payload,
@@ -136,7 +141,8 @@ impl Stamped<'_> {
 }
 
 impl Envelope {
-    /// The headers of a message with this envelope and `body`. The value goes into the empty buffer `digits`.
+    /// Returns the headers that carry this envelope, with a checksum over it and `body`. `digits` is an empty buffer in
+    /// which the header's value is built.
     pub(crate) fn seal_in_header(&self, body: &[u8], mut digits: BytesMut) -> Headers {
         let mut head = self.head(body);
         let checksum = checksum(&head, body);

@@ -1,4 +1,7 @@
-//! What one consumer saw.
+//! Records which messages one consumer received, and counts the duplicated, reordered, corrupted and stray ones.
+//!
+//! A message is identified by its producer and its sequence number. A stray message is one that this trial did not send
+//! to this consumer's topic.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,12 +60,13 @@ pub struct ConsumerLedger {
 
 static NOTHING: SeqSet = SeqSet::new();
 
-/// Stores the producers as a list, in which each has its number.
+/// Serializes the map of producers as a list. Each entry contains its producer's number, so the keys are not needed.
 fn as_list<S: Serializer>(producers: &BTreeMap<u16, FromProducer>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(producers.values())
 }
 
-/// Reads that list. In a `trial.json` of 0.1.8 or earlier it has no numbers: every producer stands at the place of its own.
+/// Reads the list that `as_list` wrote. In a `trial.json` of 0.1.8 or earlier, the entries have no producer number, and
+/// an entry's index in the list is its number.
 fn from_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u16, FromProducer>, D::Error> {
     let list = Vec::<FromProducer>::deserialize(deserializer)?;
     let mut producers = BTreeMap::new();
@@ -102,13 +106,13 @@ impl FromProducer {
 }
 
 impl ConsumerLedger {
-    /// A consumer of `group`, receiving from `producers` producers that use `keys` keys.
+    /// Creates the ledger of a consumer of `group` in a trial with one topic, `producers` producers and `keys` keys.
     pub fn new(group: u16, producers: u16, keys: u32) -> Self {
         Self::of_topic(0, group, producers, keys, |_| true)
     }
 
-    /// A consumer of `group` in one of several topics. `sends` says which producers send to this topic; a message from
-    /// any other producer is stray.
+    /// Creates the ledger of a consumer of `group` in one of several topics. `sends` says whether a producer sends to
+    /// this topic; a message from any other producer is stray.
     pub(crate) fn of_topic(
         topic: u16,
         group: u16,
@@ -119,7 +123,8 @@ impl ConsumerLedger {
         Self::of_senders(topic, group, producers, keys, (0..producers).filter(|id| sends(*id)).collect())
     }
 
-    /// The same with a list of the topic's producers, in rising order.
+    /// Creates the ledger of a consumer of `group` in `topic`. `senders` lists the producers that send to this topic,
+    /// in rising order. `producers` and `keys` are the numbers of producers and keys in the whole trial.
     pub(crate) fn of_senders(topic: u16, group: u16, producers: u16, keys: u32, senders: Arc<[u16]>) -> Self {
         Self {
             group,
@@ -141,17 +146,18 @@ impl ConsumerLedger {
         }
     }
 
-    /// `keyless` is the key number of the messages that have no key.
+    /// Sets the key number that stands for "no key" in a trace. The order of messages with that number is not checked.
     pub(crate) fn with_keyless(self, keyless: Option<usize>) -> Self {
         Self { keyless, ..self }
     }
 
-    /// With a slicer, it also keeps its own latencies, for the comparison of topics and groups.
+    /// Makes the ledger keep this consumer's own latencies, for the comparison of topics and groups. With `None`, it
+    /// keeps none.
     pub(crate) fn with_slicer(self, slicer: Option<Slicer>) -> Self {
         Self { latencies: Latencies::new(slicer), ..self }
     }
 
-    /// `name` is what the evidence calls this consumer.
+    /// Sets the name by which the evidence on single messages refers to this consumer.
     pub(crate) fn with_name(mut self, name: String) -> Self {
         self.trail.name = name;
         self
@@ -187,18 +193,21 @@ impl ConsumerLedger {
         true
     }
 
-    /// Whether the message's producer and key are in the plan. Only such messages may go to [`check_order`](Self::check_order),
-    /// [`finish`](Self::finish) and [`duplicate`](Self::duplicate). Those are the steps of [`receive`](Self::receive), for a consumer that works between receipt and acknowledgement.
+    /// Whether the message's producer sends to this topic and its key is in the plan.
+    ///
+    /// A consumer that works between receipt and acknowledgement does not call `receive`, but its separate steps:
+    /// `check_order`, `finish` and `duplicate`. It may pass them only messages for which this returns true.
     pub(crate) fn expects(&self, message: &Envelope) -> bool {
         message.key < self.keys && self.senders.binary_search(&message.producer).is_ok()
     }
 
-    /// The receipts from a producer, which begin empty.
+    /// Returns the receipts from `producer`, and creates an empty entry at its first message.
     fn heard_from(&mut self, producer: u16) -> &mut FromProducer {
         self.producers.entry(producer).or_insert_with(|| FromProducer::new(producer))
     }
 
-    /// Counts the message as reordered, if a later one of its key came before.
+    /// Notes the message's sequence for its key, and counts the message as reordered if a later one of that key came
+    /// before. Messages without a key have no order.
     pub(crate) fn check_order(&mut self, message: &Envelope, is_redelivered: bool) {
         let Envelope { producer, key, sequence, .. } = *message;
         let keys = self.keys;
@@ -234,7 +243,8 @@ impl ConsumerLedger {
         self.producers.get(&producer).is_some_and(|from| from.seen.contains(sequence))
     }
 
-    /// Takes back the receipts of the messages that have failed after all. Each is a producer and a sequence.
+    /// Removes the receipts of the `failed` messages, so that they count as not received. Each is given as its producer
+    /// and sequence. A service's message can look done, and then turn up among its dead letters.
     pub(crate) fn withdraw(&mut self, failed: &BTreeSet<(u16, u64)>) {
         for (&producer, from) in &mut self.producers {
             let own = failed.range((producer, 0)..=(producer, u64::MAX));
@@ -245,14 +255,15 @@ impl ConsumerLedger {
         }
     }
 
-    /// Counts no message as reordered, for a queue that has no order.
+    /// Resets the counts of reordered messages, for a queue that has no order.
     pub(crate) fn forget_order(&mut self) {
         self.reordered = 0;
         self.reordered_redelivered = 0;
         self.overtaken.clear();
     }
 
-    /// Records that the subject, a log, had this message at `position`.
+    /// Records which message was read at `position` (partition and offset) of a log. The verdict uses this to find a
+    /// position that held different messages for different reads, as can happen after a failover.
     pub(crate) fn read_at(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
         self.log.read(position, message.producer, message.sequence, is_redelivered);
     }
@@ -267,13 +278,14 @@ impl ConsumerLedger {
         self.stray += 1;
     }
 
-    /// Counts a stray message that another process sent by the same plan.
+    /// Counts a stray message that another process sent by the same plan, which shows that a shard was started twice.
     pub(crate) fn stray_of_same_plan(&mut self) {
         self.stray += 1;
         self.of_same_plan += 1;
     }
 
-    /// Takes over what another consumer of the same topic and group received. That one keeps its other counts.
+    /// Moves the receipts, latencies and log positions of `other`, a consumer of the same topic and group, into this
+    /// ledger. `other` keeps its counts of reordered, corrupted and stray messages.
     pub(super) fn take_receipts(&mut self, other: &mut Self) {
         self.planned = self.planned.max(std::mem::take(&mut other.planned));
         self.latencies.absorb(&std::mem::take(&mut other.latencies));
@@ -300,7 +312,8 @@ impl ConsumerLedger {
         self.topic
     }
 
-    /// Distinct sequences of a producer; `None` if the trial has no such producer.
+    /// Returns the sequences received from `producer`, which may be an empty set; `None` if the trial has no such
+    /// producer.
     pub(crate) fn seen_of(&self, producer: u16) -> Option<&SeqSet> {
         match self.producers.get(&producer) {
             Some(from) => Some(&from.seen),
@@ -309,22 +322,22 @@ impl ConsumerLedger {
         }
     }
 
-    /// The distinct sequences of each producer that it has heard from.
+    /// Yields the number of each producer that this consumer has heard from, with the sequences received from it.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (u16, &SeqSet)> {
         self.heard().map(|(producer, from)| (producer, &from.seen))
     }
 
-    /// Each producer that it has heard from, with all that it knows of those receipts.
+    /// Yields the number of each producer that this consumer has heard from, with its receipts and duplicates.
     pub(super) fn heard(&self) -> impl Iterator<Item = (u16, &FromProducer)> {
         self.producers.iter().map(|(producer, from)| (*producer, from))
     }
 
-    /// Receipts below the highest sequence seen of their producer and key.
+    /// How many messages arrived after a later one of the same producer and key.
     pub(crate) fn reordered(&self) -> u64 {
         self.reordered
     }
 
-    /// Of the [reordered](Self::reordered), those that the subject had to deliver again.
+    /// How many of the reordered messages were flagged as redeliveries.
     pub(crate) fn reordered_redelivered(&self) -> u64 {
         self.reordered_redelivered
     }

@@ -1,4 +1,9 @@
-//! Finds the single messages behind a ledger's counts, and all that is known of each.
+//! Builds a trial's evidence: which messages were missing, altered, reordered or repeated, and all that is known of
+//! each.
+//!
+//! What happened to a message is its *fate*. A *stretch* is a number of messages with the same fate, and the span of
+//! time in which they were sent or acknowledged. A *trail* has the times and unusual receipts that a client noted for
+//! this purpose.
 
 use std::collections::HashMap;
 
@@ -11,11 +16,11 @@ use crate::clock::{self, Nanos};
 use crate::envelope::message_id;
 use crate::plan::Plan;
 
-/// The messages of one fate that are listed. Of more, evenly spaced ones are.
+/// At most this many messages of one fate are listed. If there are more, an evenly spaced sample is listed.
 const LISTED_MAX: u64 = 1_000;
 const DELIVERIES_MAX: usize = 16;
 const KEY_BYTES_MAX: usize = 256;
-/// The stretches of one fate. Those that are closest are joined to keep this bound.
+/// One fate has at most this many stretches. The closest ones are joined to keep this bound.
 const STRETCHES_MAX: usize = 32;
 /// Messages that are at most this far apart are always one stretch.
 const GAP_S: f64 = 0.05;
@@ -28,7 +33,8 @@ struct Found {
 }
 
 impl Ledger {
-    /// Makes the times of this ledger's messages later by `seconds`.
+    /// Adds `seconds`, which may be negative, to all times that the evidence will show. This puts them on the clock of
+    /// the load, or on the common clock of several shards.
     pub fn shift(&mut self, seconds: f64) {
         for producer in self.producers.values_mut() {
             producer.trail.offset_s += seconds;
@@ -38,8 +44,11 @@ impl Ledger {
         }
     }
 
-    /// Takes the evidence of a judged trial, of all its shards together. `plan` gives the plan of the whole trial for the
-    /// keys, and is called only if there is evidence.
+    /// Builds the evidence of a judged trial from the ledger of all its shards, and then frees the trails. The evidence
+    /// is empty if nothing went wrong with any message.
+    ///
+    /// `plan` returns the plan of the whole trial, and is called only if there is evidence. If it returns `None`, the
+    /// messages are listed without their keys.
     pub fn take_evidence<P: std::borrow::Borrow<Plan>>(
         &mut self,
         trial: &Trial,
@@ -75,6 +84,7 @@ struct Inquiry<'a> {
 }
 
 impl<'a> Inquiry<'a> {
+    /// Indexes the unusual receipts of all consumers by the message that they belong to.
     fn new(ledger: &'a Ledger, groups: u16, plan: Option<&'a Plan>) -> Self {
         let mut receipts = HashMap::<_, Vec<_>>::new();
         for (index, consumer) in ledger.consumers.iter().enumerate() {
@@ -87,7 +97,7 @@ impl<'a> Inquiry<'a> {
         Self { ledger, groups, plan, receipts }
     }
 
-    /// The messages that are missing, altered, reordered or repeated.
+    /// Collects the messages that are missing, altered, reordered or repeated.
     fn evidence(&self, trial: &Trial) -> Evidence {
         let mut missing = Vec::new();
         let mut repeated = Vec::new();
@@ -122,7 +132,8 @@ impl<'a> Inquiry<'a> {
         evidence
     }
 
-    /// The messages that break a promise of order.
+    /// Finds the messages that break a promise of order: those that were acknowledged, were not redeliveries, and
+    /// arrived after a later one of their key.
     fn reordered(&self) -> Vec<Found> {
         let mut found = Vec::new();
         for consumer in &self.ledger.consumers {
@@ -135,7 +146,9 @@ impl<'a> Inquiry<'a> {
         found
     }
 
-    /// What became of so many `missing` messages; `None` if they were only on their way when the trial was interrupted.
+    /// Decides what to call the missing messages, of which there are `missing`: `Lost` if the verdict proves the loss,
+    /// `Held` if the server still had all of them at the deadline, and otherwise `Missing`. Returns `None` if the trial
+    /// was interrupted, since they may only have been on their way.
     fn fate_of_missing(&self, trial: &Trial, missing: u64) -> Option<Fate> {
         // `not_received` counts the missing messages that the verdict does not call lost.
         if trial.not_received == 0 {
@@ -144,6 +157,7 @@ impl<'a> Inquiry<'a> {
         if self.ledger.stopped {
             return None;
         }
+        // For a user's program, the last depth of the queue tells how many of the open jobs it holds.
         let held = match trial.program {
             Some(program) => program.held(trial.not_received),
             None => trial.not_received,
@@ -152,7 +166,8 @@ impl<'a> Inquiry<'a> {
         Some(if does_queue_hold_them { Fate::Held } else { Fate::Missing })
     }
 
-    /// Adds the messages of one fate: a sample of them one by one, and all as stretches of time.
+    /// Adds the `found` messages of one fate to `evidence`: at most `LISTED_MAX` of them one by one, and all as
+    /// stretches.
     fn add(&self, fate: Fate, found: &[Found], evidence: &mut Evidence) {
         let step = usize::try_from(total(found).div_ceil(LISTED_MAX).max(1)).unwrap_or(usize::MAX);
         let all = found.iter().flat_map(|part| part.sequences.iter().map(move |sequence| (part, sequence)));
@@ -163,7 +178,8 @@ impl<'a> Inquiry<'a> {
         evidence.stretches.extend(joined(stretches));
     }
 
-    /// Cuts one producer's messages into stretches, each of those for which the producer has noted the same time.
+    /// Cuts the `found` messages of one producer into stretches. The producer knows the time of a message only to
+    /// within a span, and the messages that share a span form one stretch.
     fn stretches(&self, fate: Fate, found: &Found) -> Vec<Stretch> {
         let trail = &self.ledger.producers[&found.producer].trail;
         let times = if fate.is_acknowledged() { &trail.acknowledgements } else { &trail.sends.times };
@@ -181,7 +197,8 @@ impl<'a> Inquiry<'a> {
         stretches
     }
 
-    /// Adds the messages with a wrong checksum. One is known only by what its damaged envelope says.
+    /// Adds the messages with a wrong checksum to `evidence`. Such a message can be identified only by its damaged
+    /// envelope, which is believed if it names a message that was really sent.
     fn add_altered(&self, evidence: &mut Evidence) {
         let fate = Fate::Altered;
         let mut stretches = Vec::new();
@@ -193,6 +210,7 @@ impl<'a> Inquiry<'a> {
                 let identity =
                     receipt.message.filter(|&(producer, sequence)| self.was_sent(producer, sequence));
                 let mut message = self.message(fate, consumer.group(), identity);
+                // `message` finds the deliveries only of an identified message.
                 if identity.is_none() {
                     message.deliveries.push(delivery(consumer, receipt));
                 }
@@ -200,6 +218,7 @@ impl<'a> Inquiry<'a> {
                 evidence.messages.push(message);
             }
         }
+        // The messages beyond the bounds of the trails and of the list are only counted.
         let all: u64 = self.ledger.consumers.iter().map(ConsumerLedger::corrupted).sum();
         let unlisted = all.saturating_sub(stretches.len() as u64);
         if unlisted > 0 {
@@ -212,7 +231,8 @@ impl<'a> Inquiry<'a> {
         self.ledger.producers.get(&producer).is_some_and(|ledger| sequence < ledger.attempted())
     }
 
-    /// All that is known of one message. `identity` is its producer and sequence, unless its envelope was too damaged to tell.
+    /// Gathers all that is known of one message. `identity` is its producer and sequence; `None` if its envelope was
+    /// too damaged to tell, which leaves only the fate and the group.
     fn message(&self, fate: Fate, group: u16, identity: Option<(u16, u64)>) -> MessageEvidence {
         let unknown = MessageEvidence {
             fate,
@@ -246,13 +266,15 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// The deliveries to all groups: first those without a time, then the others in order.
+    /// Lists the deliveries of one message to all groups, at most `DELIVERIES_MAX`. Those whose time is not known come
+    /// first, and the others follow in order of time.
     fn deliveries(&self, producer: u16, sequence: u64) -> Vec<DeliveryEvidence> {
         let consumers = &self.ledger.consumers;
         let unusual = self.receipts.get(&(producer, sequence)).map(Vec::as_slice).unwrap_or_default();
         let mut all: Vec<_> =
             unusual.iter().map(|(index, receipt)| delivery(&consumers[*index], receipt)).collect();
-        // A consumer's first receipt is among those only if it was a redelivery. Otherwise its time is not known.
+        // A consumer's first receipt is in `unusual` only if it was a redelivery. Otherwise it is added here, without a
+        // time.
         for (index, consumer) in consumers.iter().enumerate() {
             let is_listed = unusual
                 .iter()
@@ -276,7 +298,7 @@ impl<'a> Inquiry<'a> {
     }
 }
 
-/// An unusual receipt, as the record shows it.
+/// Converts an unusual receipt of `consumer` into the form that the record stores.
 fn delivery(consumer: &ConsumerLedger, receipt: &Receipt) -> DeliveryEvidence {
     let (partition, offset) = receipt.position.unzip();
     DeliveryEvidence {
@@ -289,22 +311,24 @@ fn delivery(consumer: &ConsumerLedger, receipt: &Receipt) -> DeliveryEvidence {
     }
 }
 
+/// Counts the messages in all of `found`.
 fn total(found: &[Found]) -> u64 {
     found.iter().map(|part| part.sequences.len()).sum()
 }
 
-/// An id or a key as text, cut to [`KEY_BYTES_MAX`].
+/// Converts an id or a key to text, cut to [`KEY_BYTES_MAX`].
 fn short_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(KEY_BYTES_MAX)]).into_owned()
 }
 
-/// The earliest and the latest time that `times` allows for a message, as times of the evidence.
+/// Returns the earliest and the latest time at which the message may have been noted in `times`, in seconds since the
+/// load began; `None` if `times` does not cover it.
 fn window_s(times: &Times, sequence: u64, offset_s: f64) -> Option<[f64; 2]> {
     let [from, to] = times.window(sequence)?;
     Some([seconds(from, offset_s), seconds(to, offset_s)])
 }
 
-/// A time of the evidence, to the microsecond.
+/// Converts a time of this process to seconds since the load began, rounded to the microsecond.
 fn seconds(at: Nanos, offset_s: f64) -> f64 {
     ((clock::seconds(at) + offset_s) * 1e6).round() / 1e6
 }
@@ -322,12 +346,13 @@ fn joined(mut stretches: Vec<Stretch>) -> Vec<Stretch> {
     }
 }
 
-/// A stretch without a time comes last.
+/// Returns the start of a stretch, for sorting. A stretch without a time sorts last.
 fn start_s(stretch: &Stretch) -> f64 {
     stretch.time_s.map_or(f64::MAX, |[from, _]| from)
 }
 
-/// Adds `next` to `stretch` if it begins at most `gap_s` after that ends, or if neither has a time. Returns whether it did.
+/// Adds `next` to `stretch` if it begins at most `gap_s` after `stretch` ends, or if neither has a time. Returns
+/// whether they were joined.
 fn join_if_close(stretch: &mut Stretch, next: &Stretch, gap_s: f64) -> bool {
     match (&mut stretch.time_s, next.time_s) {
         (Some([_, end]), Some([from, to])) if from - *end <= gap_s => *end = end.max(to),

@@ -1,4 +1,4 @@
-//! Tells a trial what its ledger has found. The model judges that.
+//! Passes a ledger's counts and findings to the `Trial`, which derives the verdict from them.
 
 use queuebench_model::{Doubt, Trial};
 use queuebench_queue::Promise;
@@ -9,11 +9,14 @@ impl Ledger {
     /// Gives `trial` its counts, and the facts that decide whether the missing messages are lost.
     pub fn add_to(&self, trial: &mut Trial, promise: Promise, groups: u16) {
         let counts = self.count(promise, groups);
+        // `true` lists the missing messages as lost too. The trial itself decides whether they are, by
+        // `why_unfinished`.
         let anomalies = self.violations(&counts, promise, groups, true);
         trial.take_ledger(counts, anomalies, self.why_unfinished(trial, groups));
     }
 
-    /// Why more messages may still come; `None` if the consumers saw the end of the queue.
+    /// Returns the reason why missing messages may still arrive. `None` means that the consumers saw the end of the
+    /// queue, so the missing messages are lost.
     fn why_unfinished(&self, trial: &Trial, groups: u16) -> Option<String> {
         match trial.doubt.clone() {
             Some(Doubt::Unreadable(error)) => {
@@ -26,8 +29,10 @@ impl Ledger {
                 Some("the trial was interrupted".to_owned())
             }
             None if self.drain_deadline_passed => Some("the drain_deadline passed".to_owned()),
+            // A queue that is gone can deliver nothing more.
             None if trial.queue_gone.is_some() => None,
             None => match &trial.client_errors {
+                // A client that had errors and read nothing may itself be the cause, so it proves no loss.
                 Some((_, error)) if !self.has_read_any() => {
                     Some(format!("the client never read a message: {error}"))
                 }

@@ -1,11 +1,12 @@
-//! The newest message of each key that one consumer has had from one producer.
+//! Detects reordering: keeps the highest sequence of each key that one consumer has received from one producer.
 
-/// A list of up to so many keys is searched. More get a table with a place for every key.
+/// Up to this many keys are kept in a list, which is searched. More keys get a table with a place for every key.
 const LISTED_MAX: usize = 64;
-/// So few keys have a table at once.
+/// A load with at most this many keys uses a table from the start.
 const SMALL_TABLE: u32 = 16;
 
-/// With thousands of clients, most pairs of producer and consumer meet with only a few keys.
+/// The highest sequence of each key. It begins as a short list to save memory: with thousands of clients, most
+/// consumers get only a few keys from each producer.
 #[derive(Debug, Default)]
 pub(super) struct KeyOrder {
     /// Each key with its highest sequence plus one. Empty once there is a table.
@@ -14,7 +15,8 @@ pub(super) struct KeyOrder {
 }
 
 impl KeyOrder {
-    /// Notes a message with one of so many `keys`. Returns whether a later one of its key came before.
+    /// Notes a message's sequence for its key, and returns whether a later message of that key came before. `keys` is
+    /// the number of keys in the load.
     #[inline]
     pub(super) fn is_overtaken(&mut self, key: u32, keys: u32, sequence: u64) -> bool {
         let next =
@@ -24,7 +26,8 @@ impl KeyOrder {
         is_overtaken
     }
 
-    /// The entry of a key while there is no table, which is 0 at first. It makes the table once the list is too long to search.
+    /// Returns the entry of `key` while there is no table: its highest sequence plus one, or 0 for a new key. Switches
+    /// to the table if the load has few keys, or the list is too long to search.
     #[inline(never)]
     fn place_in_list(&mut self, key: u32, keys: u32) -> &mut u64 {
         if keys <= SMALL_TABLE || self.list.len() >= LISTED_MAX {

@@ -1,6 +1,7 @@
 //! The latencies of one client, in a load with several topics or groups.
 //!
-//! A thread's histograms take hundreds of kilobytes. These keep only the values that occurred, within 1 %.
+//! A thread's histograms take hundreds of kilobytes, too much for each client. So a client keeps only the buckets in
+//! which it had a latency, which are precise to 1 %. It also keeps a mean for each *slice*, a sixteenth of a phase.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use crate::recorder::WindowClock;
 
 /// A phase is cut into so many slices of time.
 pub(super) const SLICES: u64 = 16;
-/// A bucket has the values that agree in so many bits after their first.
+/// Two values share a bucket if they agree in their highest set bit and in this many bits after it.
 const BUCKET_BITS: u32 = 6;
 
-/// Tells the slice of a due time.
+/// Has what is needed to find the slice of a due time: the trial's clock, and the length of each phase's slices.
 #[derive(Clone, Debug)]
 pub(crate) struct Slicer {
     clock: WindowClock,
@@ -26,7 +27,7 @@ pub(crate) struct Slicer {
 }
 
 impl Slicer {
-    /// `None` for a load with one topic and one group.
+    /// Returns `None` for a load with one topic and one group, which has no parts to compare.
     pub(crate) fn for_profile(profile: &Profile, clock: &WindowClock) -> Option<Self> {
         let has_parts = profile.workload.topics > 1 || profile.workload.groups > 1;
         if !has_parts {
@@ -68,7 +69,7 @@ impl Latencies {
         self.phases.is_empty()
     }
 
-    /// A message of `phase` that was due at `due` is served at `now`.
+    /// Records the latency of a message of `phase`, from `due` to `now`. Does nothing without a slicer.
     #[inline]
     pub(crate) fn note(&mut self, phase: u16, due: Nanos, now: Nanos) {
         if self.slicer.is_some() {
@@ -76,7 +77,8 @@ impl Latencies {
         }
     }
 
-    /// The work of [`note`](Self::note), out of line so that a load without parts has small loops.
+    /// Records a latency, unless its phase is not measured. It is kept out of line, so that the hot loops stay small in
+    /// a load with one topic and one group.
     #[inline(never)]
     fn record(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let Some(slicer) = &self.slicer else { return };
@@ -88,7 +90,7 @@ impl Latencies {
         self.of_phase(phase).note(slice_ns, due_in_trial, now.saturating_sub(due) / 1_000);
     }
 
-    /// Those of a phase, which begin empty.
+    /// Returns the latencies of `phase`, and creates empty ones at first use.
     fn of_phase(&mut self, phase: usize) -> &mut PhaseLatencies {
         if self.phases.len() <= phase {
             self.phases.resize_with(phase + 1, PhaseLatencies::default);
@@ -125,12 +127,12 @@ impl PhaseLatencies {
         }
     }
 
-    /// The mean latency in each slice, in microseconds.
+    /// Yields the number of each slice with its mean latency, in microseconds.
     pub(super) fn means_us(&self) -> impl Iterator<Item = (u64, f64)> {
         self.slices.iter().map(|(slice, (count, total_us))| (*slice, *total_us as f64 / *count as f64))
     }
 
-    /// The count, the mean and the percentiles, in microseconds.
+    /// Returns the count, and the mean and the percentiles in microseconds.
     pub(super) fn summary(&self) -> Latency {
         let count: u64 = self.buckets.values().sum();
         let total_us: f64 = self.slices.values().map(|(_, total_us)| *total_us as f64).sum();
@@ -148,7 +150,8 @@ impl PhaseLatencies {
         }
     }
 
-    /// The middle of the first bucket up to which there is that share of all `count` latencies; 0 without any.
+    /// Estimates a quantile of the `count` latencies: the middle of the bucket in which it falls. Returns 0 if there
+    /// are no latencies.
     fn quantile_us(&self, quantile: f64, count: u64) -> f64 {
         let mut so_far = 0;
         for (&bucket, in_bucket) in &self.buckets {
@@ -161,14 +164,15 @@ impl PhaseLatencies {
     }
 }
 
-/// The bucket of a value above 0. Like a floating-point number, it has an exponent and the leading bits of the value.
+/// Returns the bucket of a value above 0. Like a floating-point number, a bucket's number consists of an exponent and
+/// the leading bits of the value.
 #[expect(clippy::cast_possible_truncation, reason = "at most 64 times 64 buckets")]
 fn bucket_of(value: u64) -> u16 {
     let shift = value.ilog2().saturating_sub(BUCKET_BITS);
     ((u64::from(shift) << BUCKET_BITS) + (value >> shift)) as u16
 }
 
-/// The value in the middle of those that [`bucket_of`] puts into `bucket`.
+/// Returns the middle of the range of values that [`bucket_of`] puts into `bucket`.
 fn middle_of(bucket: u16) -> f64 {
     let shift = (bucket >> BUCKET_BITS).saturating_sub(1);
     let width = 2_f64.powi(shift.into());

@@ -1,4 +1,5 @@
-//! What one reader found at each position of a log.
+//! Records which message a reader found at each position (partition and offset) of a log, as a short hash, its
+//! *fingerprint*. A position has *diverged* if two reads found different messages there.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +11,9 @@ use crate::plan::mix;
 /// A reader remembers at most this many positions, at four bytes each. Later ones are not compared.
 const POSITIONS_MAX: usize = 1 << 21;
 
-/// Stands for a fingerprint at a position that nobody has read.
+/// Takes the place of a fingerprint at a position that nobody has read.
 const UNREAD: u32 = 0;
-/// Stands for one at a position where different messages were found. Real fingerprints are above it.
+/// Takes the place of a fingerprint at a position that has diverged. Real fingerprints are above this value.
 const DIVERGED: u32 = 1;
 
 /// One reader's view of a topic, or the views of several readers joined.
@@ -31,7 +32,8 @@ struct Partition {
 }
 
 impl LogView {
-    /// Records the message at `position`. A redelivery does not count as a jump, because the subject flags it.
+    /// Records the message at `position`, and counts a jump back if the reader had already passed that offset. A
+    /// redelivery does not count as a jump, because the server flags it.
     pub(super) fn read(&mut self, position: Position, producer: u16, sequence: u64, is_redelivered: bool) {
         let partition = self.partitions.entry(position.partition).or_default();
         if !is_redelivered {
@@ -42,11 +44,13 @@ impl LogView {
         }
         let room = POSITIONS_MAX - self.positions;
         let Ok(offset) = usize::try_from(position.offset) else { return };
+        // Memory is bounded: a position beyond `POSITIONS_MAX` is not remembered.
         if offset >= partition.found.len() + room {
             return;
         }
         self.positions += (offset + 1).saturating_sub(partition.found.len());
         let fingerprint = (mix(mix(0, producer.into()), sequence) >> 32) as u32;
+        // A real fingerprint must not look like `UNREAD` or `DIVERGED`.
         partition.note(offset, fingerprint.max(DIVERGED + 1));
     }
 
@@ -55,7 +59,7 @@ impl LogView {
         self.jumps_back
     }
 
-    /// At how many positions the readers of one topic found different messages.
+    /// Counts the positions at which the `readers` of one topic found different messages.
     pub(super) fn diverged<'a>(readers: impl Iterator<Item = &'a Self>) -> u64 {
         let mut joined = Self::default();
         for reader in readers {
@@ -80,7 +84,8 @@ impl LogView {
 }
 
 impl Partition {
-    /// Notes what a read found at `offset`. If an earlier one found something else there, the offset has diverged.
+    /// Notes what a read found at `offset`. If an earlier read found another message there, marks the offset as
+    /// diverged.
     fn note(&mut self, offset: usize, fingerprint: u32) {
         if offset >= self.found.len() {
             self.found.resize(offset + 1, UNREAD);

@@ -1,4 +1,4 @@
-//! Splits a phase's latencies by group and by topic, and finds the parts that stand out.
+//! Splits a phase's latencies into *parts*, one for each group or topic, and finds the parts that stand out as slow.
 //!
 //! Some of ten thousand topics always have bad luck, and a stall of the server hits whichever had a message then. So a part is
 //! compared with the others in each slice of time. It stands out only if it is far slower in more slices than chance explains.
@@ -18,17 +18,17 @@ const FALSE_ALARMS: f64 = 1e-4;
 /// A part falls behind if its backlog grows by this factor in the second third of the phase, and again in the last.
 const GROWTH: f64 = 1.2;
 
-/// When a part is slow in a slice.
+/// A threshold above which a part counts as slow in a slice of time.
 struct Grade {
-    /// Its mean is above so many times that of the typical part, and this margin.
+    /// A part is slow if its mean latency is above `factor` times that of the typical part, plus `margin_us`.
     factor: f64,
     margin_us: f64,
-    /// The chance of that is the share of the other parts' slices that are slow, and at least this.
+    /// The chance to be slow by bad luck is the share of the other parts' slices that are slow, but at least this.
     least_chance: f64,
 }
 
 impl Grade {
-    /// In how many slices `part` is slow, compared with the typical part of each.
+    /// Counts the slices in which `part` is slow. `typical_us` has the typical part's mean latency for each slice.
     fn slow_slices(&self, part: &PhaseLatencies, typical_us: &BTreeMap<u64, f64>) -> usize {
         part.means_us()
             .filter(|(slice, mean_us)| *mean_us > self.factor * typical_us[slice] + self.margin_us)
@@ -55,7 +55,8 @@ impl Ledger {
                 .map(|consumer| ((Some(consumer.topic()), Some(consumer.group())), &consumer.latencies));
             let answered =
                 self.producers.values().map(|producer| ((Some(producer.topic), None), &producer.latencies));
-            // At top speed, the groups race each other, and some always lose.
+            // A closed phase runs at top speed. There the groups race each other and some always lose, so none is
+            // blamed.
             let is_judged = phase.model == Model::Open;
             phase.breakdowns = [
                 breakdowns(&of_phase(delivered, index), Until::Consumed, is_judged),
@@ -65,7 +66,7 @@ impl Ledger {
         }
     }
 
-    /// Frees what only [`add_parts`](Self::add_parts) needs.
+    /// Frees the latencies of each client, which only [`add_parts`](Self::add_parts) needs.
     pub(crate) fn forget_latencies(&mut self) {
         for producer in self.producers.values_mut() {
             producer.latencies = Latencies::default();
@@ -76,7 +77,7 @@ impl Ledger {
     }
 }
 
-/// The clients that have latencies in `phase`, each with those.
+/// Picks each client's latencies in `phase`, and leaves out the clients that have none.
 fn of_phase<'a>(
     clients: impl Iterator<Item = (Place, &'a Latencies)>,
     phase: usize,
@@ -92,14 +93,17 @@ fn of_phase<'a>(
     found
 }
 
-/// The breakdown by group and that by topic, as far as there are several of them.
+/// Returns one breakdown by group and one by topic, each only if there are several groups or topics. `until` says which
+/// latency the clients measured. Unless `is_judged`, no part is marked as standing out.
 fn breakdowns(clients: &[(Place, &PhaseLatencies)], until: Until, is_judged: bool) -> Vec<Breakdown> {
     let groups = join_into_parts(clients, |(_, group)| (None, group));
     let topics = join_into_parts(clients, |(topic, _)| (topic, None));
     let mut all = Vec::new();
     all.extend(breakdown(&groups, until, is_judged, 1));
+    // A topic's latencies have each message once for every group.
     all.extend(breakdown(&topics, until, is_judged, groups.len()));
-    // One group of one topic hides in both of those. It is listed only if nothing else explains it.
+    // One slow group of one topic may vanish in both sums. Such pairs are listed only if no whole group or topic stands
+    // out.
     if all.len() == 2 && all.iter().all(|found| found.standing_out == 0) {
         let pairs = join_into_parts(clients, |place| place);
         if let Some(mut by_pair) = breakdown(&pairs, until, is_judged, 1)
@@ -124,7 +128,10 @@ fn join_into_parts(
     parts
 }
 
-/// The figures of each part, the slowest first; `None` for fewer than two parts. A part has so many `copies` of each message.
+/// Computes the figures of each part, and lists the slowest first. Returns `None` for fewer than two parts.
+///
+/// Unless `is_judged`, no part is marked as standing out. `copies` is how often a part's latencies count each message,
+/// by which its backlog is divided.
 fn breakdown(
     parts: &BTreeMap<Place, PhaseLatencies>,
     until: Until,
@@ -161,7 +168,8 @@ fn breakdown(
     Some(Breakdown { until, parts: parts.len(), standing_out, others_us: others.summary(), slowest })
 }
 
-/// For each part, whether it stands out.
+/// Returns for each part whether it stands out: whether, by any of the `GRADES`, it is slow in more slices than chance
+/// explains.
 fn standing_out(parts: &[&PhaseLatencies]) -> Vec<bool> {
     let typical_us = typical_by_slice_us(parts);
     let all_slices: usize = parts.iter().map(|part| part.slices.len()).sum();
@@ -176,7 +184,7 @@ fn standing_out(parts: &[&PhaseLatencies]) -> Vec<bool> {
             let slices = part.slices.len();
             let share_of_others = (all_slow - slow) as f64 / (all_slices - slices) as f64;
             let chance = chance_of_at_least(slow, slices, share_of_others.max(grade.least_chance));
-            // Each part has this chance to look so slow by bad luck.
+            // Every part is another opportunity for bad luck, so the chance is multiplied by their number.
             if chance * (parts.len() as f64) < FALSE_ALARMS {
                 found[index] = true;
             }
@@ -185,7 +193,7 @@ fn standing_out(parts: &[&PhaseLatencies]) -> Vec<bool> {
     found
 }
 
-/// For each slice, the lower median of the parts' mean latencies in it.
+/// Returns the typical latency of each slice: the lower median of the parts' mean latencies in it.
 fn typical_by_slice_us(parts: &[&PhaseLatencies]) -> BTreeMap<u64, f64> {
     let mut by_slice = BTreeMap::<u64, Vec<f64>>::new();
     for (slice, mean_us) in parts.iter().flat_map(|part| part.means_us()) {
@@ -200,7 +208,7 @@ fn typical_by_slice_us(parts: &[&PhaseLatencies]) -> BTreeMap<u64, f64> {
     typical_us
 }
 
-/// The chance of at least so many `hits` in so many `tries`, if `each` is the chance of a hit in one.
+/// Returns the probability of at least `hits` hits in `tries` tries, if each try hits with the probability `each`.
 fn chance_of_at_least(hits: usize, tries: usize, each: f64) -> f64 {
     if hits == 0 {
         return 1.0;
@@ -210,7 +218,7 @@ fn chance_of_at_least(hits: usize, tries: usize, each: f64) -> f64 {
     binomial.sf(hits as u64 - 1)
 }
 
-/// How many messages were due and not served at the end of each slice.
+/// Estimates the backlog at the end of each slice: how many messages were due and not yet served.
 fn backlogs(latencies: &PhaseLatencies) -> Vec<f64> {
     let mut slices: Vec<u64> = latencies.slices.keys().copied().collect();
     // The phase may end within its last slice, so that one is left out, unless there is no other.
@@ -220,7 +228,7 @@ fn backlogs(latencies: &PhaseLatencies) -> Vec<f64> {
     slices.into_iter().map(|slice| backlog_after(latencies, slice)).collect()
 }
 
-/// How many messages were due and not served at the end of the slice `last`.
+/// Estimates how many messages were due and not yet served at the end of the slice `last`.
 ///
 /// It takes a slice's messages as evenly spaced, and each as having the slice's mean latency.
 fn backlog_after(latencies: &PhaseLatencies, last: u64) -> f64 {
@@ -243,6 +251,7 @@ fn keeps_growing(backlogs: &[f64]) -> bool {
     second > GROWTH * first && last > GROWTH * second
 }
 
+/// Returns the backlog at the end of the first `thirds` thirds of the phase. `backlogs` must not be empty.
 fn backlog_after_thirds(backlogs: &[f64], thirds: usize) -> f64 {
     let slices = backlogs.len() * thirds / 3;
     backlogs[slices.saturating_sub(1)]

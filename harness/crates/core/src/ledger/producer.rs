@@ -26,13 +26,15 @@ pub struct ProducerLedger {
 }
 
 impl ProducerLedger {
-    /// An empty ledger for a producer of `topic`. The more `producers` the shard has, the fewer times each keeps.
+    /// Creates an empty ledger for a producer of `topic`. `producers` is the number of producers in the shard: the more
+    /// there are, the more coarsely each keeps the times of its acknowledgements. With a `slicer`, it keeps its own
+    /// latencies too.
     pub(crate) fn one_of(producers: u16, topic: u16, slicer: Option<Slicer>) -> Self {
         let trail = ProducerTrail { acknowledgements: Times::one_of(producers), ..ProducerTrail::default() };
         Self { trail, topic, latencies: Latencies::new(slicer), ..Self::default() }
     }
 
-    /// Takes the next sequence.
+    /// Counts an attempt, and returns its sequence number.
     #[cfg(test)]
     pub(crate) fn attempt(&mut self) -> u64 {
         self.attempted += 1;

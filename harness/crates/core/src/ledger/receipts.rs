@@ -14,6 +14,7 @@ pub(super) struct Receipts<'a> {
 }
 
 impl<'a> Receipts<'a> {
+    /// Indexes the receipts of all consumers in `ledger` by group and producer.
     pub(super) fn in_ledger(ledger: &'a Ledger) -> Self {
         let mut all = HashMap::<_, Vec<_>>::new();
         for consumer in &ledger.consumers {
@@ -24,12 +25,13 @@ impl<'a> Receipts<'a> {
         Self { all }
     }
 
-    /// One for each consumer of the group that has heard from the producer.
+    /// Returns the receipts from `producer`, with one entry for each consumer of `group` that has heard from it.
     pub(super) fn each(&self, group: u16, producer: u16) -> &[&'a FromProducer] {
         self.all.get(&(group, producer)).map_or(&[], Vec::as_slice)
     }
 
-    /// What any consumer of these groups received, and how many receipts were further ones.
+    /// Returns the sequences of `producer` that any consumer of `groups` received, and the number of duplicates: the
+    /// receipts beyond the first of each message.
     pub(super) fn joined(&self, groups: impl IntoIterator<Item = u16>, producer: u16) -> (SeqSet, u64) {
         let mut seen = SeqSet::default();
         let mut duplicates = 0;

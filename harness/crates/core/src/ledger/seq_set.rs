@@ -77,12 +77,12 @@ impl SeqSet {
         self.len == 0
     }
 
-    /// How many are also in `other`.
+    /// Counts the sequences that are also in `other`.
     pub(crate) fn len_in(&self, other: &Self) -> u64 {
         self.blocks.iter().zip(&other.blocks).map(|(mine, theirs)| mine.common(theirs)).sum()
     }
 
-    /// How many are not in `other`.
+    /// Counts the sequences that are not in `other`.
     pub(crate) fn len_without(&self, other: &Self) -> u64 {
         self.len - self.len_in(other)
     }
@@ -110,7 +110,8 @@ impl SeqSet {
         self.select(other, u64::MAX)
     }
 
-    /// The own sequences whose bit is also set in `other`, once each word of that is XORed with `flip`.
+    /// Yields this set's sequences that are in `other` if `flip` is 0, or those that are not in `other` if `flip` is
+    /// `u64::MAX`. Each word of `other` is XORed with `flip`.
     ///
     /// It compares whole words, so that a few sequences among millions are found quickly.
     fn select<'a>(&'a self, other: &'a Self, flip: u64) -> impl Iterator<Item = u64> + 'a {
@@ -121,7 +122,7 @@ impl SeqSet {
         })
     }
 
-    /// The sequence with `rank` smaller ones.
+    /// Returns the sequence at index `rank` in ascending order, counted from 0; `None` if the set is too small.
     pub(super) fn nth(&self, mut rank: u64) -> Option<u64> {
         for (block, index) in self.blocks.iter().zip(0..) {
             if rank < block.len() {
@@ -151,14 +152,14 @@ impl FromIterator<u64> for SeqSet {
     }
 }
 
-/// The block of a sequence, and its bit in that block.
+/// Returns the index of a sequence's block, and the index of its bit in that block.
 fn place(sequence: u64) -> (usize, usize) {
     let block = usize::try_from(sequence / BITS).expect("2^24 blocks fit any address space");
     let bit = usize::try_from(sequence % BITS).expect("less than 65,536");
     (block, bit)
 }
 
-/// The set bits of a block with these words, ascending.
+/// Yields the indices of the set bits of a block, ascending. The block has `words` words, which `word_at` reads.
 fn set_bits(words: usize, word_at: impl Fn(usize) -> u64) -> impl Iterator<Item = u64> {
     (0..words).flat_map(move |word| {
         let mut bits = word_at(word);
@@ -171,7 +172,7 @@ fn set_bits(words: usize, word_at: impl Fn(usize) -> u64) -> impl Iterator<Item 
     })
 }
 
-/// Makes room for at least so many words, and for more to come.
+/// Grows `words` to four times the `least` length that is needed, or to a whole block, so that it seldom has to grow.
 #[cold]
 fn grow(words: &mut Vec<u64>, least: usize) {
     words.resize((least * 4).min(WORDS), 0);
@@ -207,7 +208,7 @@ impl Block {
         }
     }
 
-    /// The 64 bits at `index`.
+    /// Returns the block's 64-bit word at `index`.
     fn word(&self, index: usize) -> u64 {
         match self {
             Self::Empty => 0,
@@ -221,7 +222,7 @@ impl Block {
         set_bits(self.words(), |word| self.word(word))
     }
 
-    /// How many words may have a bit set.
+    /// Returns how many words the block uses. All later words are 0.
     fn words(&self) -> usize {
         match self {
             Self::Empty => 0,
@@ -238,7 +239,7 @@ impl Block {
         }
     }
 
-    /// How many bits are set in both.
+    /// Counts the bits that are set in both blocks.
     fn common(&self, other: &Self) -> u64 {
         match (self, other) {
             (Self::Empty, _) | (_, Self::Empty) => 0,
@@ -270,6 +271,7 @@ impl Block {
 }
 
 impl Serialize for SeqSet {
+    /// Stores the set as a roaring bitmap, in hexadecimal digits.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut treemap = RoaringTreemap::new();
         for (block, index) in self.blocks.iter().zip(0_u64..) {
@@ -296,7 +298,8 @@ impl<'de> Deserialize<'de> for SeqSet {
 }
 
 impl SeqSet {
-    /// Reads the stored form. It is not generic, so that the unoptimised runner calls optimised code.
+    /// Reads the stored form: a roaring bitmap in hexadecimal digits. It is not generic, so that it is compiled with
+    /// this crate's optimisation even if the caller is built without.
     #[inline(never)]
     fn from_hex(text: &str) -> Result<Self, String> {
         let bytes = hex::decode(text).map_err(|_| "a sequence set is pairs of hexadecimal digits")?;

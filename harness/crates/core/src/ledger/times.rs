@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::Nanos;
 
-/// With so many ticks, their length doubles. They last at most 17 ms after 15 s of load, and 134 ms after two minutes.
+/// When there are this many ticks, their length doubles. They last at most 17 ms after 15 s of load, and 134 ms after
+/// two minutes.
 const TICKS_MAX: usize = 2_048;
-/// More producers than these keep fewer ticks each, but not fewer than [`TICKS_MIN`].
+/// With more producers than this, each keeps fewer ticks, but not fewer than [`TICKS_MIN`].
 const PRODUCERS_WITH_ALL_TICKS: usize = 128;
 const TICKS_MIN: usize = 64;
 /// The first ticks last 2^20 ns, about a millisecond.
@@ -32,13 +33,14 @@ pub(crate) struct Times {
     past: Vec<Tick>,
     /// How often the length of the ticks has doubled.
     doublings: u32,
-    /// Stands for [`TICKS_MAX`], if present.
+    /// The most ticks to keep; `None` means [`TICKS_MAX`].
     #[serde(skip)]
     room: Option<usize>,
 }
 
 impl Times {
-    /// Empty times, with the room that one of so many producers gets.
+    /// Creates empty times for one producer. All `producers` share a budget of ticks, so each keeps fewer if there are
+    /// many.
     pub(super) fn one_of(producers: u16) -> Self {
         let room = TICKS_MAX * PRODUCERS_WITH_ALL_TICKS / usize::from(producers.max(1));
         Self { room: Some(room.clamp(TICKS_MIN, TICKS_MAX)), ..Self::default() }
@@ -70,7 +72,8 @@ impl Times {
         self.current = Tick { from: now, to: now, low: sequence, high: sequence };
     }
 
-    /// Joins the past ticks that lie in the same longer one. It goes by the clock and not by pairs, so that no tick reaches across an outage.
+    /// Doubles the length of a tick, and joins the past ticks that then lie in the same one. They are joined by their
+    /// times and not in pairs, so that no tick reaches across an outage.
     fn double_tick_length(&mut self) {
         self.doublings += 1;
         let bits = FIRST_TICK_BITS + self.doublings;
@@ -89,12 +92,13 @@ impl Times {
         self.until > 0
     }
 
+    /// Yields all ticks in order of time, including the current one.
     fn ticks(&self) -> impl DoubleEndedIterator<Item = &Tick> + Clone {
         let current = if self.has_begun() { Some(&self.current) } else { None };
         self.past.iter().chain(current)
     }
 
-    /// The earliest and the latest time at which `sequence` may have been noted.
+    /// Returns the earliest and the latest time at which `sequence` may have been noted; `None` if no tick covers it.
     pub(super) fn window(&self, sequence: u64) -> Option<[Nanos; 2]> {
         let mut possible = self.ticks().filter(|tick| (tick.low..=tick.high).contains(&sequence));
         let first = possible.next()?;
@@ -102,7 +106,8 @@ impl Times {
         Some([first.from, last.to])
     }
 
-    /// The next sequence after this one that may have another [`window`](Self::window).
+    /// Returns the lowest sequence above `sequence` that may have a different [`window`](Self::window), or `u64::MAX`
+    /// if there is none.
     pub(super) fn next_change(&self, sequence: u64) -> u64 {
         let edges = self.ticks().flat_map(|tick| [tick.low, tick.high + 1]);
         edges.filter(|edge| *edge > sequence).min().unwrap_or(u64::MAX)

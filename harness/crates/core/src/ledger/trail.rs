@@ -1,4 +1,6 @@
 //! What producers and consumers note beside their counts, so that the evidence can describe single messages.
+//!
+//! A *slot* is a message's index in the plan of its phase, and determines its key.
 
 use queuebench_queue::Position;
 use serde::{Deserialize, Serialize};
@@ -38,12 +40,14 @@ enum Slots {
 }
 
 impl Sends {
-    /// Those of one of so many producers.
+    /// Creates an empty record for one producer. The more `producers` there are, the more coarsely each keeps its
+    /// times.
     pub(crate) fn one_of(producers: u16) -> Self {
         Self { times: Times::one_of(producers), phases: Vec::new() }
     }
 
-    /// Begins the next phase for the producer at `index` among so many `producers`. A load without keys need not call it.
+    /// Begins the next phase for the producer at `index` among `producers`, whose next message has `first_sequence`.
+    /// This only serves to find a message's key later, so a load without keys need not call it.
     pub(crate) fn begin_phase(
         &mut self,
         plan: &Plan,
@@ -53,6 +57,7 @@ impl Sends {
         first_sequence: u64,
     ) {
         let is_open = plan.phases[self.phases.len()].schedule.is_some();
+        // In an open phase, producers race for the slots, so each must note which it won. Otherwise they take turns.
         let slots = if producers > 1 && is_open {
             Slots::Won {
                 won: SeqSet::default(),
@@ -64,7 +69,8 @@ impl Sends {
         self.phases.push(PhaseSlots { first_sequence, shard, slots });
     }
 
-    /// Notes the slot of the next message of an open phase.
+    /// Notes the slot of the next message, if the producers race for slots in this phase. A slot beyond the memory
+    /// limit is not kept, so its message has no known key.
     #[inline]
     pub(crate) fn take_slot(&mut self, slot: u64) {
         if let Some(PhaseSlots { slots: Slots::Won { won, limit }, .. }) = self.phases.last_mut()
@@ -74,7 +80,8 @@ impl Sends {
         }
     }
 
-    /// The key of a message, by the plan of the whole trial.
+    /// Looks up the key of the message with this `sequence` in the plan of the whole trial. Returns `None` if the
+    /// message has no key, or its slot was not kept.
     pub(super) fn key<'a>(&self, sequence: u64, plan: &'a Plan) -> Option<&'a [u8]> {
         let index = self.phases.iter().rposition(|phase| phase.first_sequence <= sequence)?;
         let PhaseSlots { first_sequence, shard, slots } = &self.phases[index];
@@ -114,6 +121,7 @@ pub(crate) enum Unusual {
 }
 
 impl Unusual {
+    /// Returns the words with which the evidence describes such a receipt.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Redelivered => "received as a redelivery",
@@ -154,7 +162,8 @@ impl ConsumerTrail {
         self.push(Some((message.producer, message.sequence)), what, at, position);
     }
 
-    /// Notes the receipt of a damaged message, as that of the message which its `payload` claims to be.
+    /// Notes the receipt of a damaged message. It is attributed to the producer and sequence in its `payload`, if the
+    /// payload still has this trial's id.
     #[cold]
     pub(crate) fn note_altered(
         &mut self,
@@ -168,7 +177,7 @@ impl ConsumerTrail {
 
     /// Keeps a receipt, if there is room.
     fn push(&mut self, message: Option<(u16, u64)>, what: Unusual, at: Nanos, position: Option<Position>) {
-        // Failures are part of some loads. They must leave room for the rest.
+        // Some loads fail many jobs on purpose. Failures get only half of the room, to leave some for other receipts.
         let room = if what == Unusual::Failed { RECEIPTS_MAX / 2 } else { RECEIPTS_MAX };
         if self.receipts.len() < room {
             let position = position.map(|position| (position.partition, position.offset));

@@ -37,7 +37,7 @@ pub(super) enum Detail {
 }
 
 impl ByDueTime {
-    /// The record of a trial with faults.
+    /// Creates one thread's record for a trial with faults.
     pub(super) fn new(clock: WindowClock, detail: Detail) -> Self {
         let latencies = match detail {
             Detail::Times => None,
@@ -46,12 +46,13 @@ impl ByDueTime {
         Self { clock, times: Times::OfFaults(Box::default()), latencies }
     }
 
-    /// The record of a trial without faults, which looks for outages.
+    /// Creates one thread's record for a trial without faults, which looks for outages.
     pub(super) fn of_outages(clock: WindowClock, times: ThreadTimes) -> Self {
         Self { clock, times: Times::OfOutages(times), latencies: None }
     }
 
-    /// A message that was due at `due` is sent at `now`. `blocked` counts the messages that the subject has held up so far.
+    /// Records that a message that was due at `due` was sent at `now`. `blocked` is the number of messages that the
+    /// system under test has held up so far. It tells a delay of that system from a pause of this process.
     #[inline(never)]
     pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
         let due = self.clock.since_origin(due);
@@ -61,7 +62,7 @@ impl ByDueTime {
         }
     }
 
-    /// A message that was due at `due` was refused.
+    /// Records that a message that was due at `due` was refused.
     #[inline(never)]
     pub(super) fn reject(&mut self, due: Nanos) {
         let due = self.clock.since_origin(due);
@@ -71,7 +72,7 @@ impl ByDueTime {
         }
     }
 
-    /// A message that was due at `due` is acknowledged at `now`.
+    /// Records that a message that was due at `due` was acknowledged at `now`.
     #[inline(never)]
     pub(super) fn acknowledge(&mut self, due: Nanos, now: Nanos) {
         let due_in_trial = self.clock.since_origin(due);
@@ -82,7 +83,7 @@ impl ByDueTime {
         self.count_latency(due, now);
     }
 
-    /// A message that was due at `due` is received at `now`.
+    /// Records that a message that was due at `due` was received at `now`.
     #[inline(never)]
     pub(super) fn deliver(&mut self, due: Nanos, now: Nanos) {
         let due_in_trial = self.clock.since_origin(due);
@@ -93,7 +94,8 @@ impl ByDueTime {
         self.count_latency(due, now);
     }
 
-    /// Counts a latency in the window of its due time, if the trial keeps those.
+    /// Counts a latency in the window of its due time, rounded down to `LATENCY_BITS` bits. Only a trial with a rolling
+    /// fault, such as an upgrade, keeps these latencies.
     fn count_latency(&mut self, due: Nanos, now: Nanos) {
         let Some(latencies) = &mut self.latencies else { return };
         let latency = now.saturating_sub(due).max(1);
@@ -103,10 +105,11 @@ impl ByDueTime {
         *latencies.entry((window, rounded_down)).or_default() += 1;
     }
 
-    /// Adds what this thread recorded to that of the others.
+    /// Adds this thread's record to the `times` and `latencies` of all threads.
     pub(crate) fn merge_into(self, times: &mut MessageTimes, latencies: &mut WindowSeries) {
         match self.times {
             Times::OfFaults(own) => times.absorb(*own),
+            // This kind of record goes to the shard's shared times as it is made. Only its last bin is left to add.
             Times::OfOutages(mut own) => own.hand_over(),
         }
         for ((window, latency), count) in self.latencies.into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! Adds a thread's finished windows to the counters of its trial.
+//! Adds a thread's finished windows to the counters of its trial, which can be read while the load runs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,10 +17,12 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
+    /// Creates a link that adds to each phase's counters of acknowledged messages.
     pub(crate) fn of_acknowledgements(counters: &Arc<Counters>) -> Self {
         Self { counters: Arc::clone(counters), arrivals: |phase| &phase.acknowledged, passed: Vec::new() }
     }
 
+    /// Creates a link that adds to each phase's counters of delivered messages.
     pub(crate) fn of_deliveries(counters: &Arc<Counters>) -> Self {
         Self { counters: Arc::clone(counters), arrivals: |phase| &phase.delivered, passed: Vec::new() }
     }
@@ -29,16 +31,18 @@ impl Handover {
         self.counters.of_phase(phase)
     }
 
-    /// A message of the current window counts for no phase.
+    /// Keeps one message of `phase` in the current window out of the counters, by treating it as already added.
     pub(super) fn leave_out(&mut self, phase: usize) {
         self.passed.resize(self.passed.len().max(phase + 1), 0);
         self.passed[phase] += 1;
     }
 
-    /// Adds a window of `length` messages, which have these `values`.
+    /// Adds a finished window to the counters of each phase. The window has `length` messages, and `values` has each
+    /// latency with its count. `waits` has each phase's running total, whose growth is that phase's share of the
+    /// window.
     ///
-    /// A window does not know the phase of a latency. So one with messages of two phases adds only their counts, and leaves its
-    /// latencies to the record.
+    /// A window does not know the phase of a latency. So a window with messages of two phases adds only their counts.
+    /// Its latencies still reach the trial's final record.
     pub(super) fn add(&mut self, values: &[(u64, u64)], length: u64, waits: &WaitRecorder) {
         self.passed.resize(waits.phases.len(), 0);
         for (index, (phase, passed)) in waits.phases.iter().zip(&mut self.passed).enumerate() {

@@ -16,13 +16,13 @@ use super::WindowClock;
 use crate::clock::{self, Nanos};
 use crate::runtime;
 
-/// A shorter pause of our own cannot pass for an outage.
+/// A shorter pause of this process cannot be mistaken for an outage, and is not noted.
 const PAUSE_MIN_NS: Nanos = 50_000_000;
-/// A pause seems longer by up to this.
+/// How often the heartbeat thread wakes up. A pause seems longer than it was by up to this time.
 const HEARTBEAT: Duration = Duration::from_millis(25);
-/// Beyond so many, the last pause grows to cover the later ones. No outage is found in that time.
+/// Once there are this many pauses, the last one grows to cover the later ones. No outage is found in that time.
 const PAUSES_MAX: usize = 1 << 16;
-/// The same for the times in which we did not see a service.
+/// The most periods in which we could not see a service. The last one grows to cover any later ones.
 const UNSEEN_MAX: usize = 256;
 
 /// What all threads of a shard have recorded. Times are since the trial's start.
@@ -34,14 +34,14 @@ pub(super) struct SharedTimes {
 }
 
 impl SharedTimes {
-    /// Notes the time of day of `origin`.
+    /// Notes the wall-clock time that corresponds to `origin`, the start of the load on the monotonic clock.
     pub(super) fn start(&self, origin: Nanos) {
         let ahead_ns = i64::try_from(i128::from(origin) - i128::from(clock::now())).unwrap_or(0);
         let now = jiff::Timestamp::now();
         *self.started_at.lock() = now.checked_add(jiff::SignedDuration::from_nanos(ahead_ns)).unwrap_or(now);
     }
 
-    /// This process did not run between two times.
+    /// Notes that this process did not run between `from` and `to`, so that the pause is not mistaken for an outage.
     pub(super) fn note_own_pause(&self, [from, to]: [Nanos; 2]) {
         let mut all = self.own_pauses.lock();
         match all.get_mut(PAUSES_MAX - 1) {
@@ -54,11 +54,13 @@ impl SharedTimes {
         }
     }
 
-    /// We could not see what a service finished. The periods must come in order of time.
+    /// Notes a period in which we could not see what a service finished, so that it is not mistaken for an outage. The
+    /// periods must come in order of time.
     pub(super) fn note_unseen(&self, [from, to]: [Nanos; 2]) {
         let all = &mut self.times.lock().unread;
         let is_full = all.len() >= UNSEEN_MAX;
         match all.last_mut() {
+            // The last period is extended if the new one follows it closely, or if the list is full.
             Some([_, last_to]) if is_full || from <= *last_to + PAUSE_MIN_NS => *last_to = to.max(*last_to),
             _ => all.push([from, to]),
         }
@@ -92,7 +94,8 @@ impl ThreadTimes {
         Self { shared, bin: None, last_sent: 0, blocked: 0, late: None }
     }
 
-    /// The bin of a message that was due at `due`. If that is not the current one, the current one is handed over.
+    /// Returns the bin that counts the messages due at `due`. If the current bin covers another time, it is first
+    /// handed over to the shard's record.
     #[inline]
     pub(super) fn bin(&mut self, due: Nanos) -> &mut DueBin {
         if let Some(bin) = &self.bin
@@ -108,8 +111,9 @@ impl ThreadTimes {
 
     /// Counts a send, and notes the pauses of this thread.
     ///
-    /// A late send is a pause of our own, unless the subject held up that message or the one before. A producer counts a
-    /// message as `blocked` only after it is sent, so the next send decides.
+    /// A late send is a pause of this process, unless the system under test held up that message or the one before.
+    /// `blocked` is the number of messages that it has held up so far. A producer raises that number only after the
+    /// send, so a late send is kept in `self.late`, and the next send decides.
     #[inline]
     pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
         self.bin(due).sent += 1;
@@ -143,7 +147,7 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// `None` in a trial that does not look for outages.
+    /// Starts the thread. Returns `None` in a trial that does not look for outages.
     pub(crate) fn start(windows: &WindowClock) -> io::Result<Option<Self>> {
         if !windows.watches_for_outages() {
             return Ok(None);

@@ -1,4 +1,6 @@
-//! How a thread notes its requests for the outages of a trial's parts.
+//! Records requests by *route*, so that an outage of a single topic, group or partition can be found.
+//!
+//! A route is one way that requests take: reads, writes, publishing to a topic, or delivering a topic to a group.
 
 use std::sync::Arc;
 
@@ -8,7 +10,8 @@ use super::WindowClock;
 use crate::clock::Nanos;
 use crate::profile::Workload;
 
-/// A recorder for every route that a shard's load can take.
+/// Creates a recorder with every route that a shard's load can take. The shard's topics are numbered from
+/// `first_topic`.
 pub(super) fn recorder(workload: &Workload, first_topic: u16) -> PartRecorder {
     let mut routes = vec![Route::Reads, Route::Writes];
     for topic in first_topic..first_topic.saturating_add(workload.topics) {
@@ -27,24 +30,24 @@ pub(crate) struct RouteRecorder {
 }
 
 impl RouteRecorder {
-    /// `None` if `parts` has no such route.
+    /// Returns `None` if `parts` has no such route.
     pub(super) fn new(clock: WindowClock, parts: Arc<PartRecorder>, route: Route) -> Option<Self> {
         Some(Self { number: parts.number_of(route)?, clock, parts })
     }
 
-    /// A request that was due at `due` is made.
+    /// Records that a request that was due at `due` has been made.
     #[inline(never)]
     pub(crate) fn ask(&self, due: Nanos) {
         self.parts.ask(self.number, self.clock.since_origin(due));
     }
 
-    /// A request that was due at `due` succeeds at `now`.
+    /// Records that a request that was due at `due` succeeded at `now`. `partition` is `None` if it is not known.
     #[inline(never)]
     pub(crate) fn serve(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.serve(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));
     }
 
-    /// A request that was due at `due` fails at `now`.
+    /// Records that a request that was due at `due` failed at `now`. `partition` is `None` if it is not known.
     #[inline(never)]
     pub(crate) fn fail(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.fail(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));

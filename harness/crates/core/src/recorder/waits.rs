@@ -1,7 +1,9 @@
 //! What a thread records for the timeline of each open phase: how long messages waited, by their due time, and how many
 //! were done by each moment.
 //!
-//! A thread does not know when a phase begins. So its bins lie on the trial's clock, and each phase has a ring of them.
+//! A phase's timeline is cut into *slices*, and a *bin* collects the messages due within one slice's length. A thread
+//! does not know when a phase begins. So its bins lie on the trial's clock, and each phase has a ring of them. *Ticks*
+//! are finer steps, in which only the finished messages are counted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use queuebench_model::histograms::new_histogram;
 use crate::clock::{self, Nanos};
 use crate::profile::{Model, Phase, Profile, RateShape};
 
-/// A phase has a slice for each so much time, within the bounds below. A changing rate needs finer ones.
+/// The wanted length of a slice, unless the bounds below on their number forbid it. A changing rate needs finer slices.
 const STEADY_SLICE: Duration = Duration::from_millis(250);
 const CHANGING_SLICE: Duration = Duration::from_millis(100);
 const SLICES_MIN: u64 = 12;
@@ -38,7 +40,7 @@ pub(crate) struct Slicing {
 }
 
 impl Slicing {
-    /// `None` for a closed phase, which has no timeline.
+    /// Chooses the number and length of a phase's slices. Returns `None` for a closed phase, which has no timeline.
     fn for_phase(phase: &Phase) -> Option<Self> {
         if phase.model != Model::Open {
             return None;
@@ -59,6 +61,7 @@ impl Grid {
         }
     }
 
+    /// Returns how `phase` is cut into slices; `None` if it is closed or does not exist.
     pub(crate) fn slicing(&self, phase: usize) -> Option<Slicing> {
         *self.phases.get(phase)?
     }
@@ -89,6 +92,8 @@ impl Bin {
         self.waits_us.add(&other.waits_us).expect("the histogram grows as needed");
     }
 
+    /// Adds a wait to the histogram only. The caller updates the count, the sum and the minimum if the message was
+    /// done.
     #[inline]
     fn note(&mut self, wait_us: u64) {
         self.waits_us.record(wait_us).expect("the histogram grows as needed");
@@ -110,7 +115,7 @@ pub(crate) struct PhaseWaits {
 }
 
 impl PhaseWaits {
-    /// The bin of a message; `None` in a closed phase. `due` is since the trial's start.
+    /// Returns the bin of a message that was due at `due`, counted from the trial's start; `None` in a closed phase.
     #[inline]
     fn bin(&mut self, due: Nanos) -> Option<&mut Bin> {
         let slicing = self.slicing?;
@@ -120,12 +125,12 @@ impl PhaseWaits {
         self.ring[self.place].as_mut()
     }
 
-    /// Makes the bin of `due` the current one.
+    /// Makes the bin that covers `due` the current one, and creates it at first use.
     #[cold]
     #[expect(clippy::cast_possible_truncation, reason = "a ring has a few hundred places")]
     fn turn_to(&mut self, due: Nanos, slicing: Slicing) {
         let Slicing { count, length_ns } = slicing;
-        // A phase may begin within a bin, and the clocks of shards differ a little.
+        // The ring has spare places, since a phase may begin within a bin, and the clocks of shards differ a little.
         let places = count + 3;
         self.ring.resize(places as usize, None);
         let number = due / length_ns;
@@ -162,7 +167,8 @@ impl WaitRecorder {
         }
     }
 
-    /// A message of `phase` that was due at `due` is done at `now`.
+    /// Records that a message of `phase` is done: its wait in the bin of `due`, and its completion in the tick of
+    /// `now`.
     #[inline]
     pub(super) fn finish(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let Some(of_phase) = self.phases.get_mut(phase) else { return };
@@ -174,7 +180,7 @@ impl WaitRecorder {
             bin.min_us = bin.min_us.min(wait_us);
             bin.note(wait_us);
         }
-        // The times of a watched group may go back, so both ends of the tick are checked.
+        // The times of a service's consumer group are estimates and may go back, so both ends of the tick are checked.
         let is_in_last_tick = now < self.tick_end && now + self.tick_ns >= self.tick_end;
         match self.ticks.last_mut() {
             Some((_, done)) if is_in_last_tick => *done += 1,
@@ -186,7 +192,8 @@ impl WaitRecorder {
         }
     }
 
-    /// A request of `phase` that was due at `due` is given up at `now`.
+    /// Records that a request of `phase` that was due at `due` was given up at `now`. Its wait enters the histograms,
+    /// but it does not count as done.
     pub(super) fn time_out(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let Some(of_phase) = self.phases.get_mut(phase) else { return };
         of_phase
@@ -195,13 +202,14 @@ impl WaitRecorder {
             .saturating_record(now.saturating_sub(due).max(1));
         if let Some(bin) = of_phase.bin(due) {
             bin.note(wait_us(due, now));
+            // A running sum of these steps gives the number of such requests that were waiting at each tick.
             *self.waiting_in_vain.entry(due / self.tick_ns).or_default() += 1;
             *self.waiting_in_vain.entry(now / self.tick_ns).or_default() -= 1;
         }
     }
 }
 
-/// At least 1, which is the least that a histogram takes.
+/// Returns the time from `due` to `now` in microseconds. It is at least 1, the least value that a histogram takes.
 #[inline]
 fn wait_us(due: Nanos, now: Nanos) -> u64 {
     (now.saturating_sub(due) / 1_000).max(1)

@@ -40,7 +40,7 @@ pub struct WindowClock {
 }
 
 impl WindowClock {
-    /// Windows of this length; the first begins with the load.
+    /// Creates a plain clock for windows of `length_ns`, which records nothing about timelines, faults or outages.
     pub fn new(length_ns: u64) -> Self {
         Self {
             origin: Arc::new(AtomicU64::new(0)),
@@ -52,7 +52,8 @@ impl WindowClock {
         }
     }
 
-    /// The windows of a trial with this profile, in a shard whose topics begin at `first_topic`.
+    /// Creates the clock of a trial with this profile, in a shard whose topics are numbered from `first_topic`. With
+    /// faults, the trial also records messages by due time and by route, to show what each fault did.
     pub(crate) fn for_profile(profile: &Profile, first_topic: u16) -> Self {
         let mut clock = Self {
             grid: Some(Grid::for_profile(profile)),
@@ -67,12 +68,13 @@ impl WindowClock {
         clock
     }
 
-    /// As [`for_profile`](Self::for_profile), for a subject that can stop while we go on. Without faults, the trial looks for its
-    /// outages.
+    /// Creates the clock as [`for_profile`](Self::for_profile) does, for a system that can stop while this process goes
+    /// on. If the profile has no faults, the trial looks for outages that somebody else caused.
     pub(crate) fn for_server(profile: &Profile, first_topic: u16) -> Self {
         let mut clock = Self::for_profile(profile, first_topic);
         if !profile.has_faults() {
             clock.outage_watch = Some(Arc::default());
+            // This trial measures speed. A thinned recorder skips most requests at a high rate, and so costs little.
             clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic).thinned()));
         }
         clock
@@ -82,26 +84,29 @@ impl WindowClock {
         self.outage_watch.is_some()
     }
 
-    /// This process did not run between two times.
+    /// Notes that this process did not run between `from` and `to`, so that the pause is not mistaken for an outage.
     pub(crate) fn note_own_pause(&self, from: Nanos, to: Nanos) {
         if let Some(watch) = &self.outage_watch {
             watch.note_own_pause([self.since_origin(from), self.since_origin(to)]);
         }
     }
 
-    /// We could not see between two times what a service finished.
+    /// Notes that we could not see what a service finished between `from` and `to`, so that this period is not mistaken
+    /// for an outage.
     pub(crate) fn note_unseen(&self, from: Nanos, to: Nanos) {
         if let Some(watch) = &self.outage_watch {
             watch.note_unseen([self.since_origin(from), self.since_origin(to)]);
         }
     }
 
-    /// `None` unless the trial looks for outages. Call it after the records of all threads are merged.
+    /// Takes what was recorded in order to find outages; `None` if the trial does not look for any. Call it after the
+    /// records of all threads are merged.
     pub(crate) fn take_watched_times(&self) -> Option<MessageTimes> {
         self.outage_watch.as_ref().map(|watch| watch.take())
     }
 
-    /// An empty record by due time for one thread; `None` if the trial keeps none.
+    /// Creates one thread's record of messages by due time; `None` if the trial has no faults and does not look for
+    /// outages.
     fn by_due_time(&self) -> Option<ByDueTime> {
         match &self.outage_watch {
             Some(watch) => Some(ByDueTime::of_outages(self.clone(), ThreadTimes::new(Arc::clone(watch)))),
@@ -109,23 +114,25 @@ impl WindowClock {
         }
     }
 
-    /// `None` in a trial that records no gaps, and for a queue of dead letters.
+    /// Returns a recorder for the requests on one `route`, such as publishing to a topic. Returns `None` if the trial
+    /// does not record by route, or has no such route, as for a queue of dead letters.
     pub(crate) fn route(&self, route: Route) -> Option<RouteRecorder> {
         RouteRecorder::new(self.clone(), Arc::clone(self.parts.as_ref()?), route)
     }
 
-    /// What all routes recorded, once their threads have ended.
+    /// Returns what was recorded on all routes, which is empty if the trial does not record by route. Call it once the
+    /// recording threads have ended.
     pub(crate) fn take_parts(&self) -> Parts {
         self.parts.as_ref().map(|parts| parts.finish()).unwrap_or_default()
     }
 
-    /// A time on the clock of the trial, which starts at 0 with the load.
+    /// Converts a time of the monotonic clock to the time since the load began. An earlier time becomes 0.
     #[inline]
     pub(crate) fn since_origin(&self, at: Nanos) -> Nanos {
         at.saturating_sub(self.origin.load(Ordering::Relaxed))
     }
 
-    /// The first window begins at `origin`.
+    /// Sets the time at which the load, and so the first window, begins.
     pub(crate) fn start(&self, origin: Nanos) {
         self.origin.store(origin, Ordering::Relaxed);
         if let Some(watch) = &self.outage_watch {
@@ -138,7 +145,7 @@ impl WindowClock {
         self.length_ns
     }
 
-    /// The window of `now`, and when it ends.
+    /// Returns the index of the window that contains `now`, and the time at which that window ends.
     fn at(&self, now: Nanos) -> (u64, Nanos) {
         let origin = self.origin.load(Ordering::Relaxed);
         let origin = if origin == NOT_STARTED { now } else { origin };
@@ -188,7 +195,7 @@ pub(crate) struct WindowCounts {
     pub(crate) failed: u64,
 }
 
-/// The window at `index`, which begins empty.
+/// Returns the window at `index`, and creates an empty one at first use.
 pub(super) fn counts_at(series: &mut WindowSeries, index: u64) -> &mut WindowCounts {
     series.entry(index).or_insert_with(|| WindowCounts { latency: window_histogram(), failed: 0 })
 }
@@ -211,16 +218,17 @@ impl Windows {
         }
     }
 
-    /// Also adds each finished window to the counters of the trial.
+    /// Makes these windows add each finished one to the trial's shared counters, through `handover`.
     pub(crate) fn with_handover(self, handover: Handover) -> Self {
         Self { handover: Some(handover), ..self }
     }
 
+    /// Returns the trial's shared counters of `phase`; `None` if these windows do not add to any.
     pub(super) fn counters_of(&self, phase: usize) -> Option<&PhaseCounters> {
         self.handover.as_ref()?.counters_of(phase)
     }
 
-    /// Keeps the last message, which is of `phase`, out of the counters.
+    /// Keeps the message of `phase` that was just recorded out of the trial's shared counters.
     pub(super) fn leave_out(&mut self, phase: usize) {
         if let Some(handover) = &mut self.handover {
             handover.leave_out(phase);
@@ -267,7 +275,7 @@ impl Windows {
         }
     }
 
-    /// How long the requests of a phase waited that timed out.
+    /// Returns how long the timed-out requests of `phase` had waited; `None` if none was recorded.
     pub(crate) fn timed_out(&self, phase: usize) -> Option<&Histogram<u64>> {
         self.waits.as_ref()?.phases[phase].timed_out.as_ref()
     }
@@ -303,7 +311,8 @@ impl Windows {
         }
     }
 
-    /// Keeps the current window as its distinct values, passes it on to the dashboard, and empties it.
+    /// Stores the current window as its distinct values, publishes its p95 and counts for the live dashboard, and
+    /// empties it.
     fn finish(&mut self) {
         if self.live.is_empty() && self.failed == 0 {
             return;
@@ -323,12 +332,13 @@ impl Windows {
         self.failed = 0;
     }
 
-    /// Adds these windows to those of the other threads.
+    /// Adds this thread's windows to `series`, which collects those of all threads.
     pub(crate) fn merge_into(mut self, series: &mut WindowSeries) {
         self.drain_into(series);
     }
 
-    /// Moves these windows into those of the other threads, and keeps the rest of the record.
+    /// Moves this thread's windows into `series`, which collects those of all threads. The records by due time and for
+    /// the timeline stay in `self`.
     pub(crate) fn drain_into(&mut self, series: &mut WindowSeries) {
         self.finish();
         for window in self.finished.drain(..) {

@@ -1,7 +1,8 @@
-//! Rules out a bottleneck among the threads that the system does not list.
+//! Rules out a bottleneck among the *hidden* threads of this process: those that the operating system does not list.
 //!
-//! The process's own clock tells what all of them used together. If that is less than a core, none of them was busy.
-//! Otherwise one may have been, and the phase proves no limit of the server.
+//! The process's CPU time, less that of the listed threads, is what the hidden threads used together. If that is well
+//! below one core, none of them was fully busy. Otherwise one may have been, and the phase proves no limit of the
+//! server.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::{BUSY_SHARE, PHASE_MIN_S};
 use crate::clock::{self, Nanos};
 use crate::trial::TrialConfig;
 
-/// The CPU times at one moment from which that of the hidden threads follows.
+/// A snapshot of CPU times. Two snapshots give the time that the hidden threads used between them.
 pub(crate) struct HiddenThreads {
     at: Nanos,
     of_process: Duration,
@@ -22,13 +23,15 @@ pub(crate) struct HiddenThreads {
 }
 
 impl HiddenThreads {
-    /// `None` if the system lists every thread, or if their work is that of an embedded queue.
+    /// Takes the first snapshot. Returns `None` if no thread is hidden, or if the queue is embedded: the hidden threads
+    /// then do the work of the system under test.
     pub(crate) fn in_trial(spec: &TrialConfig) -> Option<Self> {
-        // The portable side does not list the threads that a client library starts.
+        // The portable implementation in `queuebench_os` does not list the threads that a client library starts.
         let hides_some = !spec.embedded && (IS_PORTABLE || cpu::threads().is_none());
         if hides_some { Some(Self::now()) } else { None }
     }
 
+    /// Takes a snapshot of the CPU times of the process and of each listed thread.
     fn now() -> Self {
         let listed = cpu::threads().into_iter().flatten();
         Self {
@@ -38,11 +41,14 @@ impl HiddenThreads {
         }
     }
 
-    /// Present if they have used so much since this moment that one may have had no time left.
+    /// Returns a suspected bottleneck if the hidden threads have used so much CPU since this snapshot that one of them
+    /// may have been fully busy.
     pub(crate) fn suspected(&self) -> Option<Bottleneck> {
         self.suspected_until(&Self::now())
     }
 
+    /// Returns a suspected bottleneck if the hidden threads used nearly a core or more between this snapshot and `end`.
+    /// Returns `None` if they used less, or if the time is too short to tell.
     fn suspected_until(&self, end: &Self) -> Option<Bottleneck> {
         let mut of_listed = Duration::ZERO;
         for (id, cpu) in &end.of_listed {

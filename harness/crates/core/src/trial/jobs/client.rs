@@ -13,7 +13,7 @@ use queuebench_queue::{
 /// The subscriber, and what it received.
 pub(crate) type Fetched = (Box<dyn Source>, Result<Vec<Box<dyn Job>>, SubscribeError>);
 
-/// A [`Subscriber`].
+/// A [`Subscriber`] behind a trait object: the source of a consumer's jobs.
 pub(crate) trait Source {
     /// Receives 1 to `max` messages. The future owns the subscriber, so it can stay pending while workers finish.
     fn fetch(self: Box<Self>, max: usize) -> LocalBoxFuture<'static, Fetched>;
@@ -30,10 +30,11 @@ impl<S: Subscriber> Source for S {
     }
 }
 
-/// A [`Delivery`].
+/// A [`Delivery`] behind a trait object: one received message, which a worker must acknowledge, retry or reject.
 pub(crate) trait Job {
     fn message(&self) -> &Message;
     fn redelivered(&self) -> bool;
+    /// Returns how often the server has delivered the message, including this time; `None` if it does not tell.
     fn deliveries(&self) -> Option<u32>;
     fn position(&self) -> Option<Position>;
     fn partition(&self) -> Option<u32>;
@@ -76,9 +77,9 @@ impl<D: Delivery> Job for D {
     }
 }
 
-/// A [`Producer`].
+/// A [`Producer`] behind a trait object, which publishes dead letters.
 pub(crate) trait Sink: Send + Sync {
-    /// Returns whether the message was acknowledged.
+    /// Publishes the message, and returns whether it was acknowledged.
     fn publish(&self, message: Message) -> LocalBoxFuture<'_, bool>;
 }
 

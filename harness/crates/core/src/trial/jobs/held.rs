@@ -28,7 +28,7 @@ pub(super) struct IdleTime {
 }
 
 impl IdleTime {
-    /// A consumer has a free worker, and asks for a message.
+    /// Notes that a consumer of the group has a free worker, and begins to wait for a message.
     pub(super) fn begin(&mut self, now: Nanos) {
         self.waiting += 1;
         if self.waiting == 1 {
@@ -36,7 +36,8 @@ impl IdleTime {
         }
     }
 
-    /// It has got one, or has left.
+    /// Notes that a consumer has stopped waiting. If it was the last to wait, the group's idle period ends, and is kept
+    /// unless it was shorter than `AT_ONCE_NS`.
     pub(super) fn end(&mut self, now: Nanos) {
         self.waiting = self.waiting.saturating_sub(1);
         if self.waiting == 0 && now > self.since + AT_ONCE_NS {
@@ -47,11 +48,13 @@ impl IdleTime {
         }
     }
 
-    /// The part of `stay` from the first moment in it at which a consumer was idle.
+    /// Returns how much of a message's `stay` in a prefetch was needless: the time from the first moment at which a
+    /// consumer of the group was idle to the end of the stay. Returns 0 if no consumer was idle during the stay.
     pub(super) fn needless_part(&self, stay: Range<Nanos>) -> Nanos {
         let next = self.periods.get(self.periods.partition_point(|period| period.end <= stay.start));
         let first_idle = match next {
             Some(period) => period.start,
+            // The current idle period is not in `periods` yet.
             None if self.waiting > 0 && stay.end > self.since + AT_ONCE_NS => self.since,
             None => return 0,
         };
@@ -59,11 +62,13 @@ impl IdleTime {
     }
 }
 
-/// Whether the workers would fall behind if each waited a round trip between two jobs. The prefetch is then no choice.
+/// Whether the workers would fall behind without a prefetch, when each would wait a round trip between two jobs. If so,
+/// the time that messages spend in the prefetch is not a needless wait.
 pub(super) fn needs_prefetch(figures: &ConsumerFigures, round_trip_s: f64) -> bool {
     let busy = Vec::from_iter(figures.busy.iter().flatten().copied());
     let busy_share = busy.iter().sum::<f64>() / busy.len().max(1) as f64;
     let work_s = figures.work_s / figures.deliveries.saturating_sub(figures.cleared).max(1) as f64;
+    // Round trips would stretch the busy share by `(work_s + round_trip_s) / work_s`. Would that reach 100 %?
     busy_share * (work_s + round_trip_s) >= work_s
 }
 

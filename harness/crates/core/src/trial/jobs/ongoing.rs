@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use crate::clock::Nanos;
 
-/// The ends of those spans.
+/// The end time of each span, with the earliest on top.
 #[derive(Default)]
 pub(super) struct Ongoing(BinaryHeap<Reverse<Nanos>>);
 
@@ -16,7 +16,7 @@ impl Ongoing {
         self.forget_ended(now);
     }
 
-    /// How many have not ended by `now`.
+    /// Counts the spans that have not ended by `now`.
     pub(super) fn count(&mut self, now: Nanos) -> u64 {
         self.forget_ended(now);
         self.0.len() as u64

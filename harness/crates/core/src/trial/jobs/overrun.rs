@@ -17,12 +17,14 @@ impl Overrun {
         Self { owed: 0, most: OWED_MAX * u64::from(workers) }
     }
 
-    /// Notes that a worker was woken so `late`.
+    /// Notes that a worker was woken `late` nanoseconds after its work should have ended.
     pub(super) fn add(&mut self, late: Nanos) {
         self.owed = self.most.min(self.owed + late);
     }
 
-    /// The time to spend on a message that has `waited`. Only a message of a backlog gets less than `work`, so that
+    /// Returns how long to work on a message: `work`, less up to half of it to make up for late wake-ups.
+    ///
+    /// Only the work on a backlog is shortened, that is, on a message that has `waited` at least ten times `work`. So
     /// this never hides the latency of a queue that keeps up.
     pub(super) fn shorten(&mut self, work: Nanos, waited: Nanos) -> Nanos {
         let is_of_backlog = waited / 10 >= work;

@@ -1,7 +1,8 @@
 //! A consumer that is a user's program: starts it, signals it on the profile's timeline, and counts what it reports.
 //!
-//! A job enters the ledger when a worker says that it is done. Times are the worker's own, so a line that is read late
-//! changes no latency.
+//! The program's process is a *worker*. It reports each attempt at a job in lines: `started`, and then `done` or
+//! `failed`. A job enters the ledger when a worker says that it is done. Times are the worker's own, so a line that is
+//! read late changes no latency.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,7 +25,8 @@ use crate::trial::TrialConfig;
 use crate::trial::consumer::{Consumed, ConsumerSpec, ConsumerTask};
 use crate::trial::phase::ReplySender;
 
-/// Twice the highest concurrency. A worker with more unfinished jobs does not write `done`.
+/// The most unfinished attempts of one worker: twice the highest concurrency. With more, it evidently never writes
+/// `done`.
 const IN_WORK_MAX: usize = 1 << 17;
 /// The rounding that a worker's times may have.
 const CLOCK_TOLERANCE: Nanos = 1_000_000;
@@ -65,7 +67,8 @@ struct Supervisor<'a> {
     busy_until: Nanos,
 }
 
-/// Runs until the trial stops its consumers. A failure of the program goes to [`Program::failure`].
+/// Runs one consumer as a process of the user's program, until the trial stops its consumers. A failure of the program
+/// is reported to [`Program::failure`], and not returned.
 pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: ConsumerTask) -> Consumed {
     let ConsumerTask { trial, spec, received, ready } = task;
     let mut supervisor = Supervisor {
@@ -85,14 +88,15 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
         program.failure.report(Role::Worker, reason);
     }
     supervisor.release_load();
-    // A consumer that has left must not have the queue counted before the trial is over.
+    // The last call of `end_consumer` may count the jobs left in the queue, so even a consumer that has left waits for
+    // the end of the trial.
     supervisor.spec.stop.cancelled().await;
     program.end_consumer().await;
     Consumed::default()
 }
 
 impl Supervisor<'_> {
-    /// Tells the trial not to wait for this consumer any longer.
+    /// Reports this consumer as ready, so that the start of the load does not wait for it. Later calls do nothing.
     fn release_load(&mut self) {
         if let Some(ready) = self.ready.take() {
             let _ = ready.send(Ok(()));
@@ -100,12 +104,15 @@ impl Supervisor<'_> {
     }
 
     /// Starts the worker when it joins, and again after a kill or a fault of its server, as a process manager would.
+    /// Returns when the consumer has left or the trial is over. An error says what the worker did wrong.
     async fn supervise(&mut self) -> Result<(), String> {
         let stop = self.spec.stop.clone();
         stop.run_until_cancelled(self.until_joined()).await;
         let has_server = self.program.launcher.config.server().is_some();
         let faults = if has_server { self.trial.profile.faults.as_slice() } else { &[] };
         let mut restarts = Restarts::new(faults);
+        // After an exit that a fault caused: how much longer that fault lasts. The next process gets that much more
+        // time to become ready.
         let mut rest_of_fault = None;
         while !stop.is_cancelled() && self.leaves().is_none_or(|at| clock::now() < at) {
             let mut process = self.program.launcher.start(Role::Worker, self.spec.index)?;
@@ -121,11 +128,14 @@ impl Supervisor<'_> {
                         stop.run_until_cancelled(sleep(restarts::PAUSE)).await;
                     }
                 }
+                // `blame` kills the process, and adds its last output to the complaint.
                 Some(Err(what)) => return Err(process.blame(what).await),
+                // `None` means that the trial is over while the process still runs.
                 None if self.are_all_mute() => {
                     return Err(process.blame("reported no job, nor did any other").await);
                 }
                 None => {
+                    // The last sample of CPU and memory must be taken while the process is alive.
                     self.program.end_sampling();
                     process.terminate();
                     let wrote = process.wait(EXIT_LIMIT).await;
@@ -136,8 +146,10 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Ends the attempts of a process that has exited. If it did so by itself, a fault must explain that: the result is then how much
-    /// longer that fault is to last.
+    /// Ends the open attempts of a process that has exited.
+    ///
+    /// Returns `None` if the harness had signalled the process. If it exited by itself, a fault of its server must
+    /// explain that, and the result is how much longer the fault is to last. Fails if no fault allows a restart.
     async fn after_exit(
         &mut self,
         process: Process,
@@ -157,7 +169,8 @@ impl Supervisor<'_> {
         Ok(rest_of_fault)
     }
 
-    /// Whether no worker has written `started`, although nothing else went wrong. That is a fault of the adapter.
+    /// Whether no worker has reported any job, although no client error, server fault or other failure explains that.
+    /// The user's adapter is then to blame.
     fn are_all_mute(&self) -> bool {
         self.program.activity.lock().changed == 0
             && self.program.client_errors().count() == 0
@@ -165,7 +178,8 @@ impl Supervisor<'_> {
             && !self.program.failure.stop.is_cancelled()
     }
 
-    /// Waits until this consumer is to start. The load does not wait for one that comes later.
+    /// Waits until this consumer is to start: at its time to join, or when absent consumers are first resumed. The load
+    /// does not wait for a consumer that starts later.
     async fn until_joined(&mut self) {
         if let Some(time) = self.jobs.members[usize::from(self.spec.index)].joins {
             self.release_load();
@@ -176,12 +190,14 @@ impl Supervisor<'_> {
         }
     }
 
-    /// When this consumer leaves; `None` if it stays, or while that time's segment has not begun.
+    /// Returns the time at which this consumer leaves. Returns `None` if it stays, or if the time is not known yet,
+    /// because the segment (a run of phases without a pause) that contains it has not begun.
     fn leaves(&self) -> Option<Nanos> {
         self.jobs.plan_clock.time_of(self.jobs.members[usize::from(self.spec.index)].leaves?)
     }
 
-    /// Follows a process until it has ended.
+    /// Handles the lines of a process, and sends it the signals that become due, until it exits. An error says what the
+    /// worker did wrong.
     async fn follow(&mut self, process: &mut Process) -> Result<(), String> {
         let jobs = self.jobs;
         let program = self.program;
@@ -194,8 +210,10 @@ impl Supervisor<'_> {
             tokio::select! {
                 biased;
                 () = next_segment => {}
+                // Once the program has failed, the trial must not wait for this worker to become ready.
                 () = program.failure.stop.cancelled(), if self.ready.is_some() => self.release_load(),
                 heard = process.next() => match heard? {
+                    // An exit before the worker was ready goes to `hear`, which makes it an error.
                     Heard::Exited if self.ready.is_none() => return Ok(()),
                     heard => self.hear(heard)?,
                 },
@@ -204,7 +222,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Sends the signal that is due, if any. Returns when to look again.
+    /// Sends the signal that is due, if any: SIGTERM when the consumer leaves, and SIGKILL after the `stop_timeout` or
+    /// for a `kill-consumer` fault. Returns when to call this again; `None` if no signal is foreseeable yet.
     fn signal_if_due(&mut self, process: &Process) -> Option<Nanos> {
         let now = clock::now();
         match self.state {
@@ -229,7 +248,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Carries out the next `kill-consumer` fault, if it is due and this worker is its victim. Otherwise returns when to look again.
+    /// Carries out the next `kill-consumer` fault, if it is due and this worker is its victim. Returns when to call
+    /// this again; `None` after a kill, if no kill is scheduled yet, or if this worker has no suitable job.
     ///
     /// A kill hits the first worker that is in the middle third of a job. Earlier, a framework that acknowledges at the
     /// start might not have done so. Later, the job might end first.
@@ -257,7 +277,7 @@ impl Supervisor<'_> {
         None
     }
 
-    /// Acts on one thing that the worker did. An error says what it did wrong.
+    /// Handles one line, closed connection or early exit of the worker. An error says what the worker did wrong.
     fn hear(&mut self, heard: Heard) -> Result<(), String> {
         match heard {
             Heard::Line(_, Line::Ready { .. }) => self.release_load(),
@@ -269,14 +289,15 @@ impl Supervisor<'_> {
                 self.fail(connection, &id, &why.unwrap_or_default(), at_us)?
             }
             Heard::Line(..) => return Err("wrote a line that is a producer's".to_owned()),
-            // A pool may replace a child that died, so the worker goes on.
+            // A pool of processes may replace a child that died, so only the attempts on that connection end.
             Heard::Closed(connection) => self.interrupt(|job| job.connection == connection),
             Heard::Exited => return Err("ended before it was ready".to_owned()),
         }
         Ok(())
     }
 
-    /// The envelope and CRC of a job; `None` unless it is one of this trial.
+    /// Decodes a job's id into its envelope and the CRC of the body that was sent. Returns `None` if the job is not one
+    /// that this trial sends to this consumer.
     fn open(&self, id: &JobId) -> Result<Option<(Envelope, u32)>, String> {
         let Some((job, crc)) = id.open(self.trial.trial_id)? else { return Ok(None) };
         let is_planned =
@@ -284,7 +305,8 @@ impl Supervisor<'_> {
         Ok(if is_planned { Some((job, crc)) } else { None })
     }
 
-    /// The worker wrote `started`, with the `crc` of the body that it got.
+    /// Handles a `started` line: begins an attempt at the job. `crc` is that of the body that the worker got, and
+    /// `at_us` is the worker's own time, if it gave one. An error says what the worker did wrong.
     fn start(&mut self, connection: usize, id: &JobId, crc: u32, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, sent_crc)) = self.open(id)? else {
             self.spec.ledger.lock().stray_one();
@@ -306,8 +328,10 @@ impl Supervisor<'_> {
         };
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
         if is_first {
+            // The job leaves the backlog.
             self.spec.recorder.lock().take(message.phase.into(), message.due, began);
             if let Some(route) = &self.spec.route {
+                // For finding outages, the server is not charged with the time in which this worker was busy.
                 route.serve(None, message.due.max(self.busy_until).min(began), began);
             }
         }
@@ -317,7 +341,7 @@ impl Supervisor<'_> {
             self.spec.ledger.lock().corrupted_one();
             self.spec.ledger.lock().trail.note(&message, Unusual::Altered, began, None);
         }
-        // The drain must not take work for silence.
+        // The drain gives up when nothing arrives for a while, so the work counts as activity until its planned end.
         self.spec.last_received.fetch_max(began + work, Relaxed);
         self.starts += 1;
         let key = (message.producer, message.sequence, self.starts);
@@ -330,8 +354,10 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Takes the attempt at a job that most likely ended at `at`: the latest one that has had the time for its work. An
-    /// earlier one may have raised without a word.
+    /// Removes and returns the open attempt at `job` that most likely ended at `at`: the latest one that has had the
+    /// time for its work, or else the earliest. An earlier attempt may have thrown an exception without reporting it.
+    ///
+    /// With a `connection`, only the attempts on it are considered. Returns `None` if there is no such attempt.
     fn take_attempt(&mut self, job: &Envelope, connection: Option<usize>, at: Nanos) -> Option<InWork> {
         let mut earliest = None;
         let mut latest_with_time = None;
@@ -351,7 +377,8 @@ impl Supervisor<'_> {
         self.in_work.remove(&key)
     }
 
-    /// The worker wrote `done`.
+    /// Handles a `done` line: ends the attempt, and counts the job as done unless its body was altered. A job of
+    /// another trial is ignored. An error says what the worker did wrong.
     fn finish(&mut self, connection: usize, id: &JobId, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, _)) = self.open(id)? else { return Ok(()) };
         let InWork { attempt, is_altered, .. } = self
@@ -373,7 +400,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// The worker wrote `failed`.
+    /// Handles a `failed` line: ends the attempt, and counts the failure. The worker's framework decides on a retry.
     ///
     /// A framework may report a failure from another process than the job's, or before the job could write `started`.
     fn fail(&mut self, connection: usize, id: &JobId, why: &str, at_us: Option<u64>) -> Result<(), String> {
@@ -383,6 +410,7 @@ impl Supervisor<'_> {
         let job = self.take_attempt(&message, Some(connection), at);
         match job.or_else(|| self.take_attempt(&message, None, at)) {
             Some(InWork { attempt, .. }) => self.end(&attempt, at.max(attempt.began), end),
+            // No attempt was started, so the job's history gets one of no length.
             None => {
                 let mut history = self.program.history.lock();
                 history.begin(*id, message, self.spec.index, at);
@@ -395,7 +423,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Ends the attempts whose process or connection is gone.
+    /// Ends the open attempts for which `is_gone` is true, because their process or connection is gone.
     fn interrupt(&mut self, is_gone: impl Fn(&InWork) -> bool) {
         let keys: Vec<_> = self.in_work.iter().filter(|(_, job)| is_gone(job)).map(|(key, _)| *key).collect();
         let now = clock::now();
@@ -403,7 +431,8 @@ impl Supervisor<'_> {
             let Some(InWork { attempt, work, .. }) = self.in_work.remove(&key) else { continue };
             let mut activity = self.program.activity.lock();
             let end = match self.state {
-                // It raised long ago, and another attempt has done its job.
+                // Its work should be over, and another attempt has done the job. So it failed earlier without a report,
+                // and was not interrupted.
                 _ if attempt.began + work < now
                     && activity.jobs.is_done(attempt.message.producer, attempt.message.sequence) =>
                 {
@@ -419,11 +448,12 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Notes how an attempt ended.
+    /// Notes in the job's history and in the program's activity how an attempt ended.
     fn end(&self, attempt: &Attempt, at: Nanos, end: AttemptEnd) {
         let message = &attempt.message;
         let is_done = end == AttemptEnd::Done;
         if !is_done {
+            // `count` has already ended a successful attempt in the tally.
             self.jobs.tally.lock().abandon();
         }
         self.spec.last_received.fetch_max(at, Relaxed);
@@ -436,7 +466,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Enters an attempt that ended at `at`. Returns whether it was the first to finish its job.
+    /// Counts an attempt that succeeded at `at` in the tally and the ledger. Returns whether it was the first to finish
+    /// its job; a later one counts as a duplicate.
     fn count(&mut self, attempt: &Attempt, at: Nanos) -> bool {
         self.busy_until = self.busy_until.max(at);
         let message = &attempt.message;
@@ -444,7 +475,8 @@ impl Supervisor<'_> {
         if let Some(phase) = self.jobs.current_phase() {
             tally.phases[phase].busy_s[attempt.consumer] += clock::seconds(at - attempt.began);
         }
-        // Work that takes longer than asked may be the program's doing, so it does not count as the machine's.
+        // `at` is also passed as the planned end: work that takes longer than asked may be the program's doing, so it
+        // must not count as a delay of the machine.
         let is_first = tally.end(attempt, at, at) == Ending::Done;
         if is_first {
             self.spec.record_done(message, at);
@@ -458,7 +490,8 @@ impl Supervisor<'_> {
     }
 }
 
-/// A worker's time, which must lie between `earliest` and now. Without one, the time is now.
+/// Converts a time that a worker reported to nanoseconds, or returns the current time if it reported none. Fails unless
+/// the time lies between `earliest` and now, within `CLOCK_TOLERANCE`.
 fn checked_time(at_us: Option<u64>, earliest: Nanos) -> Result<Nanos, String> {
     let now = clock::now();
     let at = at_us.map_or(now, |us| us.saturating_mul(1_000));

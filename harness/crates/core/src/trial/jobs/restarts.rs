@@ -28,6 +28,7 @@ struct Allowance {
 }
 
 impl Restarts {
+    /// Gives the worker an allowance of restarts for each fault that hits a server.
     pub(super) fn new(faults: &[ScheduledFault]) -> Self {
         let mut allowances = Vec::new();
         for fault in faults.iter().filter(|fault| !fault.hits_client()) {
@@ -40,8 +41,9 @@ impl Restarts {
         Self(allowances)
     }
 
-    /// Takes a restart for an exit at this time of the load, and returns how much longer the fault is to last. An error
-    /// says what the worker did.
+    /// Uses up one restart for an exit at the time `at` of the load, and returns how much longer the fault that
+    /// explains the exit is to last. Fails with a complaint about the worker if no fault explains it, or no restart is
+    /// left.
     pub(super) fn take(&mut self, at: Duration) -> Result<Duration, &'static str> {
         let mut is_explained = false;
         for allowance in self.0.iter_mut().filter(|allowance| allowance.time.contains(&at)) {

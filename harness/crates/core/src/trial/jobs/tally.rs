@@ -1,4 +1,6 @@
 //! Decides how each attempt ends, and counts what all consumers did. It uses no clock, thread or socket.
+//!
+//! A *job* is a message that a consumer works on, and an *attempt* is one delivery of it to a worker.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -48,7 +50,7 @@ pub(super) enum Ending {
     DeadLetter,
     /// Another delivery has finished the message.
     Duplicate,
-    /// The same for a dead letter. The server may never have got its rejection.
+    /// The message was delivered again after it had become a dead letter. The server may never have got its rejection.
     DeadLetterAgain,
 }
 
@@ -85,7 +87,8 @@ pub(super) struct PhaseTally {
 }
 
 impl PhaseTally {
-    /// An empty tally for so many `consumers` in all, in groups of `group_size`.
+    /// Creates an empty tally of one phase. `consumers` counts those of all topics and groups, and `group_size` those
+    /// of one group.
     fn new(
         settings: &Consumer,
         consumers: usize,
@@ -110,25 +113,27 @@ impl PhaseTally {
             is_measured,
         }
     }
+    /// Returns the counts of the phase, with the percentiles of the wait for a worker filled in.
     pub(super) fn figures(&self) -> ConsumerFigures {
         ConsumerFigures { waiting_us: Latency::from_nanoseconds(&self.waiting), ..self.figures.clone() }
     }
 
-    /// How much the time in a prefetch adds to the p50, the p95 and the p99. See
-    /// [`OwnWaits::prefetch_us`](queuebench_model::OwnWaits::prefetch_us).
+    /// Returns how much the needless time in a prefetch adds to the p50, the p95 and the p99; all 0 if no consumer can
+    /// hold a message back. See [`OwnWaits::prefetch_us`](queuebench_model::OwnWaits::prefetch_us).
     pub(super) fn prefetch_waits_us(&self) -> [f64; 3] {
         let Some(both) = &self.until_done else { return [0.0; 3] };
         let [with, without] = both.each_ref().map(Latency::from_nanoseconds);
         [with.p50 - without.p50, with.p95 - without.p95, with.p99 - without.p99]
     }
 
-    /// Each wait for a worker that occurred, and how often, so that those of several shards can be merged.
+    /// Returns the histogram of the waits for a worker as pairs of nanoseconds and count, so that the histograms of
+    /// several shards can be merged.
     pub(super) fn waiting_counts(&self) -> Vec<(u64, u64)> {
         self.waiting.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect()
     }
 }
 
-/// A time of the plan that an event of the consumers begins, such as one of them leaving.
+/// A period of the plan that begins with an event of the consumers, such as one of them leaving.
 struct Period {
     what: String,
     time: Range<Duration>,
@@ -168,6 +173,8 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    /// Creates an empty tally for groups of `group_size` consumers. `delivery_limit` is the server's limit on the
+    /// deliveries of one message, if it has one.
     pub(super) fn new(
         settings: &Consumer,
         group_size: usize,
@@ -210,23 +217,24 @@ impl Tally {
         }
     }
 
+    /// Notes that a phase begins, and how many jobs are being retried at that moment.
     pub(super) fn begin_phase(&mut self, now: Nanos) {
         self.idle_since = None;
         self.retrying_at_start = self.retrying(now);
     }
 
-    /// Notes by how many the jobs that are being retried have grown in `phase`.
+    /// Notes that `phase` ends, and by how much the number of jobs that are being retried has grown during it.
     pub(super) fn end_phase(&mut self, phase: usize, now: Nanos) {
         self.idle_since = Some(now);
         self.phases[phase].figures.retrying = self.retrying(now).saturating_sub(self.retrying_at_start);
     }
 
-    /// The jobs that are in a backoff, or in an attempt after their first.
+    /// Counts the jobs that are in a backoff, or in an attempt after their first.
     fn retrying(&mut self, now: Nanos) -> u64 {
         self.backoffs.count(now) + self.further_attempts.count(now)
     }
 
-    /// The jobs that wait for a retry after at least so many deliveries.
+    /// Counts the jobs that have failed, are not finished, and had been delivered at least `deliveries` times by then.
     pub(super) fn unfinished_after(&self, deliveries: u32) -> u64 {
         let failures = self.streams.values().flat_map(|stream| stream.failures.values());
         failures.filter(|failures| failures.deliveries >= deliveries).count() as u64
@@ -237,6 +245,7 @@ impl Tally {
         let Attempt { message, began, .. } = *attempt;
         let stream = self.streams.entry((attempt.group, message.producer)).or_default();
         let is_first = stream.begun.insert(message.sequence);
+        // The leftovers of a closed phase that has ended are acknowledged without work.
         if attempt.is_cleared {
             return (is_first, Duration::ZERO);
         }
@@ -264,8 +273,8 @@ impl Tally {
         if let Some(early) = &mut phase.figures.early {
             *early += u64::from(began < available);
         }
-        // Time in which no message waited is no pause. Nor is the time after the load in which the server only waits
-        // for the consumer that had a message first.
+        // Time in which no message was available is no pause. For a redelivered message, neither is the time after the
+        // load: the server was only waiting for the consumer that had the message first.
         let pause_start = self.last_delivery.max(available);
         let pause_end = match self.idle_since {
             Some(load_end) if attempt.deliveries > 1 => load_end,
@@ -277,7 +286,7 @@ impl Tally {
         }
     }
 
-    /// 1 for a message's first attempt, and one more for each that has failed.
+    /// Returns the number of this attempt: 1 for a message's first, and one more for each attempt that has failed.
     pub(super) fn number_of(&self, attempt: &Attempt) -> u32 {
         let stream = self.streams.get(&(attempt.group, attempt.message.producer));
         match stream.and_then(|stream| stream.failures.get(&attempt.message.sequence)) {
@@ -286,7 +295,8 @@ impl Tally {
         }
     }
 
-    /// Ends an attempt whose work was to end at `planned`.
+    /// Ends an attempt at `now`: decides how it ends, counts it, and returns that ending. `planned` is the time at
+    /// which its work should have ended.
     pub(super) fn end(&mut self, attempt: &Attempt, planned: Nanos, now: Nanos) -> Ending {
         let ending = self.decide(attempt);
         let figures = &mut self.phases[usize::from(attempt.message.phase)].figures;
@@ -303,7 +313,7 @@ impl Tally {
                 self.backoffs.add(now, self.settings.backoff.0);
             }
             Ending::Duplicate | Ending::DeadLetterAgain => figures.duplicates += 1,
-            // It counts when it is read back.
+            // A dead letter is counted when it is read back from the dead-letter queue.
             Ending::DeadLetter => {}
             Ending::Done => self.note_done(attempt, now),
         }
@@ -348,6 +358,7 @@ impl Tally {
         let before = stream.failures.remove(&message.sequence).unwrap_or_default();
         let number = before.attempts + 1;
         let deliveries = attempt.deliveries.max(before.deliveries.saturating_add(1));
+        // The draw with the number 0 is the same for all attempts, and so picks the messages that always fail.
         let fails = attempt.has_failed
             || draw(self.seed, message, 0, Draw::Failure) < self.settings.always_fail.get()
             || draw(self.seed, message, number, Draw::Failure) < self.settings.fail.get();
@@ -358,7 +369,7 @@ impl Tally {
         } else if number >= self.settings.max_attempts {
             Ending::DeadLetter
         } else if self.delivery_limit.is_some_and(|limit| deliveries >= limit.most) {
-            // The server would drop it, so a careful worker does not ask for a retry.
+            // At its delivery limit, the server would drop the message instead of retrying it.
             self.early_dead_letters += 1;
             Ending::DeadLetter
         } else {
@@ -377,14 +388,14 @@ impl Tally {
         self.in_work -= 1;
     }
 
-    /// The periods in which a measured message was due.
+    /// Yields the periods in which the message was due, or nothing if its phase is not measured.
     fn periods_of(&mut self, message: &Envelope) -> impl Iterator<Item = &mut Period> {
         let due = self.plan_clock.planned_at(message.due);
         let is_measured = self.phases[usize::from(message.phase)].is_measured;
         self.periods.iter_mut().filter(move |period| is_measured && period.time.contains(&due))
     }
 
-    /// The periods as the record has them.
+    /// Converts the periods into the form that the record stores.
     pub(super) fn periods(&self) -> Vec<ConsumerPeriod> {
         let recorded = self.periods.iter().map(|period| ConsumerPeriod {
             what: period.what.clone(),
@@ -395,7 +406,8 @@ impl Tally {
         recorded.collect()
     }
 
-    /// When a time of the plan came, which is later if the load waited between segments. If it never came, the planned time.
+    /// Converts a time of the plan to the seconds after the load's start at which it really came. That is later if the
+    /// load waited between segments. Returns the planned time if it never came.
     fn seconds_since_origin(&self, planned: Duration) -> f64 {
         match (self.plan_clock.time_of(planned), self.plan_clock.origin()) {
             (Some(at), Some(origin)) => clock::seconds(at - origin),

@@ -1,4 +1,8 @@
 //! One working consumer: it takes a message for each free worker, waits out the work or the handler, and answers the queue.
+//!
+//! A worker is one of the consumer's `concurrency` places for a job. Once a closed phase has ended, its remaining
+//! messages are *cleared*: acknowledged without work. The *drain* is the trial's wait for missing messages after the
+//! load. It gives up when `last_received` stays old.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -74,7 +78,7 @@ struct Workers<'a> {
     recent_starts: VecDeque<Nanos>,
 }
 
-/// The life of a working consumer, until the trial stops it. An error of the queue ends only this consumer.
+/// Runs one working consumer until the trial stops it. An error of the queue ends only this consumer.
 pub(in crate::trial) async fn run(
     topic: &dyn Topic,
     jobs: &Jobs,
@@ -108,15 +112,17 @@ pub(in crate::trial) async fn run(
         recent_starts: VecDeque::new(),
     };
     let consuming = async { workers.work(topic, ready).await.or_else(|error| failed.note(error)) };
-    // The first consumer holds them for the whole trial.
+    // The first consumer also runs the profile's `long-transaction` events, for all consumers.
     let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
     let (consumed, held) =
         tokio::join!(stop.run_until_cancelled(Box::pin(consuming)), stop.run_until_cancelled(transactions));
     consumed.transpose()?;
     held.transpose()?;
-    // The client of a consumer that has left returns its prefetched messages on this thread's runtime.
+    // The client of a consumer that has left returns its prefetched messages on this thread's runtime, so the task
+    // stays alive until the trial is over.
     stop.cancelled().await;
-    // A call may hang although another consumer has finished its job. Its time limit ends this.
+    // A call of the handler may still hang, although another consumer has finished its job. The handler's time limit
+    // bounds this wait.
     while workers.handling.next().await.is_some() {}
     Ok(Consumed { failed_acks: workers.failed_acks, of_service: None })
 }
@@ -128,23 +134,26 @@ impl<'a> Workers<'a> {
         let may_resubscribe = self.jobs.abilities.gains_by_resubscribing;
         self.consume(topic, source, may_resubscribe).await?;
         if may_resubscribe && self.clears_slowly {
+            // The profile's prefetch is too small to clear the backlog in time, so subscribe again with a large one.
             let source = topic.subscribe(self.default_options()).await?;
             self.consume(topic, source, false).await?;
         }
         Ok(())
     }
 
-    /// Its group's subscription, with the large prefetch of a consumer that does no work.
+    /// Returns the options to subscribe to this consumer's group, with the large prefetch of a consumer that does no
+    /// work.
     fn default_options(&self) -> SubscribeOptions {
         subscription(self.trial.trial_id, self.trial.first_topic + self.spec.topic, self.spec.group)
     }
 
-    /// Its group's subscription, with the prefetch of the profile.
+    /// Returns the options to subscribe to this consumer's group, with the prefetch of the profile.
     fn options(&self) -> SubscribeOptions {
         SubscribeOptions { prefetch: self.jobs.settings.prefetch() as usize, ..self.default_options() }
     }
 
-    /// Subscribes when it is this consumer's time. One that comes later reports on `ready` at once.
+    /// Subscribes when this consumer is to start: at once, at its time to join, or when absent consumers are first
+    /// resumed. A consumer that starts later reports on `ready` before it waits, so that the load can begin.
     async fn subscribe(
         &mut self,
         topic: &dyn Topic,
@@ -155,6 +164,7 @@ impl<'a> Workers<'a> {
             let _ = ready.send(Ok(()));
             self.jobs.plan_clock.until(time).await;
         } else if self.spec.absent {
+            // The group must exist already, so that the server keeps the messages until the consumer comes.
             let declared = topic.declare_group(&options.group).await;
             let _ = ready.send(declared.map_err(Into::into));
             let _ = self.spec.paused.wait_for(|paused| !paused).await;
@@ -174,7 +184,8 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// Works until the consumer has left or the queue is closed. If it `may_resubscribe`, slow clearing ends it too.
+    /// Fetches jobs for the free workers and finishes them, until the consumer has left or the queue is closed. With
+    /// `may_resubscribe`, it also returns when clearing is too slow, so that the caller can raise the prefetch.
     async fn consume(
         &mut self,
         topic: &dyn Topic,
@@ -194,7 +205,8 @@ impl<'a> Workers<'a> {
             tokio::task::coop::consume_budget().await;
             let now = clock::now();
             self.end_work(now);
-            // The time at which it leaves is known once that segment has begun. Each phase sets `paused`, which wakes this loop.
+            // The time at which the consumer leaves is known only once the segment with that time has begun. Each phase
+            // sets `paused`, which wakes this loop to look again.
             let leaves_at = self.member.leaves.and_then(|time| plan_clock.time_of(time));
             let hangs_up_at = leaves_at.map(|at| at + clock::nanos(LAST_FETCH));
             let in_work = self.working.len() + self.handling.len();
@@ -203,6 +215,7 @@ impl<'a> Workers<'a> {
 
             let is_ending = has_passed(leaves_at, now) || (may_resubscribe && self.clears_slowly);
             if is_ending {
+                // A consumer that ends fetches no more. It finishes its jobs, and waits a while for a pending fetch.
                 if busy == 0 && (fetching.is_terminated() || has_passed(hangs_up_at, now)) {
                     self.set_idle(false, now);
                     return Ok(());
@@ -236,7 +249,8 @@ impl<'a> Workers<'a> {
                             }
                         }
                         Err(SubscribeError::Closed) => return Ok(()),
-                        // The jobs in work go on meanwhile, so they are not lost if the queue is gone.
+                        // The consumer may subscribe again. That runs beside the jobs in work, so they are finished
+                        // even if the queue is gone.
                         Err(error) if self.spec.resubscriber.forgives(&error) => {
                             idle_source = None;
                             subscribing = self.subscribe_again(topic).fuse();
@@ -250,6 +264,7 @@ impl<'a> Workers<'a> {
                 source = &mut subscribing => idle_source = Some(source?),
                 woken = timer.until(wake.unwrap_or(now), || false), if wake.is_some() => { woken?; }
             }
+            // Adds the time of this turn of the loop to the consumer's busy time, once for each job in work.
             if let Some(phase) = phase
                 && in_work > 0
             {
@@ -259,7 +274,8 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// Keeps the drain from taking a busy handler for silence. Returns when to do that again; `None` if no handler is busy.
+    /// Moves `last_received` ahead while a handler is busy, so that the drain keeps waiting. Returns when to do that
+    /// again; `None` if no handler is busy.
     fn show_handler_at_work(&self, now: Nanos) -> Option<Nanos> {
         if self.handling.is_empty() {
             return None;
@@ -269,7 +285,7 @@ impl<'a> Workers<'a> {
         Some(until)
     }
 
-    /// A new subscription after a fault. The future does not borrow the workers, which go on meanwhile.
+    /// Returns a future that subscribes again after a fault. It does not borrow the workers, which go on meanwhile.
     fn subscribe_again<'t>(
         &self,
         topic: &'t dyn Topic,
@@ -279,12 +295,13 @@ impl<'a> Workers<'a> {
         Box::pin(async move { resubscriber.subscribe(|| topic.subscribe(options.clone())).await })
     }
 
-    /// Its group's place among those of all topics.
+    /// Returns the index of this consumer's group among the groups of all topics.
     fn group_number(&self) -> usize {
         self.number / self.jobs.members.len()
     }
 
-    /// Tells its group whether this consumer has a free worker that waits for a message.
+    /// Tells the group's tally whether this consumer has a free worker that waits for a message. This only serves to
+    /// measure the time that messages spend in a prefetch, so it does nothing if none can be held back there.
     fn set_idle(&mut self, is_idle: bool, now: Nanos) {
         if !self.can_hold_back || is_idle == self.idle_since.is_some() {
             return;
@@ -297,6 +314,7 @@ impl<'a> Workers<'a> {
             }
             Some(since) => {
                 group.end(now);
+                // A real wait shows that the prefetch was empty until now.
                 if now.saturating_sub(since) > AT_ONCE_NS {
                     self.last_idle = now;
                 }
@@ -304,15 +322,18 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// How long a message that begins at `now` stayed in this consumer's prefetch, once another consumer had a free worker.
+    /// Estimates how long a message whose work begins at `now` stayed in this consumer's prefetch after another
+    /// consumer had a free worker. Also notes `now` as the start of a job, for later estimates.
     ///
-    /// It counts only behind a job that ended, since a consumer with a free worker holds nothing back.
+    /// The stay ends when a worker last became free after all had been busy. Returns 0 if they never were, since a
+    /// consumer with a free worker holds nothing back.
     fn held(&mut self, message: &Envelope, now: Nanos) -> Nanos {
         if !self.can_hold_back {
             return 0;
         }
         let Some((freed, _)) = self.busy_until else { return 0 };
         let available = message.due + clock::nanos(self.jobs.settings.delay.0);
+        // The prefetch had no room for this message before the oldest of the recent jobs began.
         let had_room_at = self.recent_starts.front().copied().unwrap_or(0);
         let fetched_at_earliest = available.max(self.last_idle).max(had_room_at);
         if self.recent_starts.len() >= self.jobs.settings.prefetch() as usize {
@@ -322,21 +343,25 @@ impl<'a> Workers<'a> {
         self.jobs.tally.lock().idle[self.group_number()].needless_part(fetched_at_earliest..freed)
     }
 
-    /// Gives a delivery to a free worker. One that is not an intact message of this trial is only acknowledged.
+    /// Gives a delivery to a free worker. A delivery that is not an intact message of this trial is only acknowledged.
     fn begin_work(&mut self, job: Box<dyn Job>) {
         let Some(mut message) = self.open(&*job) else {
             self.answering.push(job.ack());
             return;
         };
+        // Converts the due time, which may be that of another machine, to this machine's clock.
         if let Some(clock) = &self.spec.clock {
             message.due = clock.due(&message);
         }
         let began = clock::now();
         let is_cleared = self.jobs.clears(message.phase.into());
+        // After the load, watch how long the clearing takes. If it is slow, `work` may subscribe with a larger
+        // prefetch.
         if is_cleared && self.jobs.only_clears() {
             let clears_since = *self.clears_since.get_or_insert(began);
             self.clears_slowly = began - clears_since > clock::nanos(SLOW_CLEARING);
         }
+        // If the server does not count deliveries, its redelivery flag gives a lower bound.
         let deliveries = job.deliveries().unwrap_or_else(|| 1 + u32::from(job.redelivered()));
         let attempt = Attempt {
             message,
@@ -362,30 +387,34 @@ impl<'a> Workers<'a> {
     /// Keeps a worker busy for the `work` that the profile gives this attempt.
     fn begin_simulated_work(&mut self, attempt: Attempt, work: Duration, job: Box<dyn Job>) {
         let Attempt { message, began, .. } = attempt;
+        // An event of the profile may slow this consumer down for a time.
         let slowdown = self.member.slowdown(self.jobs.plan_clock.planned_at(began));
         let work = clock::nanos(work.mul_f64(slowdown));
         let waited = began.saturating_sub(message.due + clock::nanos(self.jobs.settings.delay.0));
+        // The work on a backlog is shortened a little, to make up for earlier late wake-ups.
         let end = began + self.overrun.shorten(work, waited);
-        // The drain must not take work for silence.
+        // The work counts as activity until its end, so that the drain keeps waiting.
         self.spec.last_received.fetch_max(end, Relaxed);
         self.arrivals += 1;
         self.working.insert((end, self.arrivals), (attempt, began + work, job));
     }
 
-    /// Takes a job from the backlog, and ends a gap in delivering. The server is not charged with the work, nor with the
-    /// wait for a worker of this partition.
+    /// Records the first delivery of a job: it leaves the backlog, and shows that its topic or partition is being
+    /// served. For finding outages, the server is not charged with the time in which the job waited for a busy worker.
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
         self.spec.recorder.lock().take(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
         let busy_until = match self.busy_until {
-            // With faults, a wait behind a job of another partition may be that partition's outage. Without, only the job explains it.
+            // With faults, a wait behind another partition's job may hide an outage of this partition, so only a job of
+            // the same partition excuses it. Without faults, any job does.
             Some((until, of_job)) if of_job == partition || !self.trial.profile.has_faults() => until,
             _ => 0,
         };
         route.serve(partition, message.due.max(busy_until), now);
     }
 
-    /// The envelope of an intact message of this trial. The ledger counts any other.
+    /// Returns the envelope of a delivery, if it is an intact message of this trial. Otherwise counts the delivery in
+    /// the ledger as corrupted or stray, and returns `None`.
     fn open(&self, job: &dyn Job) -> Option<Envelope> {
         let mut ledger = self.spec.ledger.lock();
         let profile = &self.trial.profile;
@@ -395,6 +424,8 @@ impl<'a> Workers<'a> {
             Received::Whole(message)
                 if ledger.expects(&message) && usize::from(message.phase) < profile.phases.len() =>
             {
+                // A fault can make a log put another message at the same position. Only then is it worth the memory to
+                // remember which message was read where.
                 if profile.has_faults()
                     && let Some(position) = job.position()
                 {
@@ -406,6 +437,7 @@ impl<'a> Workers<'a> {
                 ledger.corrupted_one();
                 ledger.trail.note_altered(payload, self.trial.trial_id, clock::now(), job.position());
             }
+            // Counted apart from other strays, because it shows that this shard was started twice.
             Received::Stray if Envelope::is_of_same_plan(payload, self.trial.trial_id) => {
                 ledger.stray_of_same_plan()
             }
@@ -414,7 +446,7 @@ impl<'a> Workers<'a> {
         None
     }
 
-    /// Calls the user's handler for an attempt.
+    /// Starts a call of the user's handler for an attempt. `end_handling` gets its result.
     fn begin_handling(&mut self, handler: &'a Handler, attempt: Attempt, job: Box<dyn Job>) {
         let origin =
             self.trial.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
@@ -427,7 +459,8 @@ impl<'a> Workers<'a> {
         self.handling.push(Box::pin(async move { (attempt, call.await, job) }));
     }
 
-    /// Ends an attempt for which the handler has returned. An error that can become neither a retry nor a dead letter fails the run.
+    /// Ends an attempt for which the handler has returned. If the handler's error can become neither a retry nor an
+    /// allowed dead letter, the run fails.
     fn end_handling(&mut self, handled: Handled) {
         let (attempt, result, job) = handled;
         let jobs = self.jobs;
@@ -437,6 +470,7 @@ impl<'a> Workers<'a> {
         let mut ending = tally.end(&Attempt { has_failed: result.is_err(), ..attempt }, now, now);
         drop(tally);
 
+        // Why a failure of this attempt would fail the run; `None` if it would not.
         let why_last = match ending {
             Ending::DeadLetter if jobs.handler.as_ref().is_some_and(Handler::allows_dead_letters) => None,
             Ending::DeadLetter => Some(format!("in attempt {number}, its last")),
@@ -450,7 +484,7 @@ impl<'a> Workers<'a> {
             && let Some(handler) = &jobs.handler
         {
             handler.fail(&format!("failed a job {why}: {error}"));
-            // The trial is void now, and may have no queue for dead letters.
+            // The trial is void, and may have no queue for dead letters. So the message is only acknowledged.
             ending = Ending::Cleared;
         }
         self.answer(attempt.message, ending, job, now);
@@ -466,9 +500,10 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// Records how an attempt ended, and tells the queue.
+    /// Records how an attempt ended, and starts the answer to the queue: an acknowledgement, a retry or a dead letter.
     fn answer(&mut self, message: Envelope, ending: Ending, job: Box<dyn Job>, now: Nanos) {
         let in_work_with_this = self.working.len() + self.handling.len() + 1;
+        // If all workers were busy until now, the next job's wait up to here is not the server's doing.
         if in_work_with_this >= self.jobs.settings.concurrency as usize {
             self.busy_until = Some((now, job.partition()));
         }
@@ -498,6 +533,7 @@ impl<'a> Workers<'a> {
                 job.ack()
             }
             Ending::Retry => {
+                // The backoff counts as activity, so that the drain waits for the retry.
                 spec.last_received.fetch_max(now + clock::nanos(jobs.settings.backoff.0), Relaxed);
                 job.retry(jobs.settings.backoff.0)
             }
@@ -515,6 +551,7 @@ impl<'a> Workers<'a> {
     }
 }
 
+/// Whether `time` has come by `now`. `None` stands for a time that is not set, and gives false.
 fn has_passed(time: Option<Nanos>, now: Nanos) -> bool {
     time.is_some_and(|time| time <= now)
 }

@@ -1,4 +1,7 @@
 //! Looks for our messages in a service's further stages, and among its dead letters.
+//!
+//! A *stage* is a further queue, named by the user, through which the service hands messages on. A *gap* is a reason
+//! why our observations prove nothing.
 
 use std::cell::RefCell;
 use std::ops::ControlFlow;
@@ -11,7 +14,8 @@ use super::Records;
 use super::reading::read_all;
 use crate::client::service::{Sender, Service, unread_stage};
 
-/// Counts whose messages reach the named stage at `index`, until `stop`.
+/// Reads the stage at `index` until `stop`, and counts its messages by sender: us, others or unknown. Adds a gap if one
+/// of ours arrives there after it was counted as done, unless results decide what is done.
 pub(super) async fn read_stage(
     service: &Service,
     index: usize,
@@ -39,6 +43,7 @@ pub(super) async fn read_stage(
                 Sender::Other => figures.of_others += 1,
                 Sender::Unknown => figures.unidentified += 1,
             }
+            // Tells the watcher of the group, which follows our messages from stage to stage.
             if let Some(mut passing) = under_way.passing() {
                 passing.way.note_record(index, sender, places.next(), arrival.at);
             }
@@ -48,6 +53,7 @@ pub(super) async fn read_stage(
         {
             figures.is_unread = true;
             if let Some(mut passing) = under_way.passing() {
+                // Messages may have reached this stage unseen.
                 passing.way.lose_trace(index);
             }
             notices.warn(unread_stage(name, error));
@@ -65,7 +71,8 @@ pub(super) async fn read_stage(
     }
 }
 
-/// Notes which of our messages become dead letters, until `stop`.
+/// Reads the dead-letter queue until `stop`, and marks our messages in it as failed. Adds a gap if dead letters may
+/// have been missed or cannot be identified, unless results decide what is done.
 pub(super) async fn read_dead_letters(
     service: &Service,
     mut source: Box<dyn Results>,
@@ -84,6 +91,7 @@ pub(super) async fn read_dead_letters(
                 Sender::Us(messages) => {
                     keeps_ids = true;
                     for (producer, sequence) in messages {
+                        // A failed message will have no result, so the trial stops waiting for one.
                         under_way.give_up(producer, sequence);
                         records.borrow_mut().failed.insert((producer, sequence));
                     }
@@ -99,8 +107,10 @@ pub(super) async fn read_dead_letters(
     })
     .await;
     if keeps_ids {
+        // The service keeps our ids in its dead letters, so those without an id are not ours.
         figures.of_others += std::mem::take(&mut figures.unidentified);
     }
+    // These dead letters could only be counted, and not read.
     let unread = source.unread();
     figures.unidentified += unread;
 

@@ -1,4 +1,8 @@
-//! Asks the broker again and again how far a service's group has come.
+//! Polls the broker for the progress of a service's consumer group.
+//!
+//! The group has *passed* a message once the broker shows it beyond that message, for example by a committed offset. A
+//! *gap* is a reason why our observations prove nothing. A *neighbour* is a queue whose name suggests that it takes the
+//! service's retries or dead letters. A *stage* is a further queue through which the service hands messages on.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -18,9 +22,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// After so slow an answer, the time between two polls could pass for an outage of the service.
 const SLOW_ANSWER_NS: Nanos = 150_000_000;
-/// A member that rejoins is away for a moment.
+/// A group is reported to have no member only after this time, since a member that rejoins is away for a moment.
 const NO_MEMBER_NS: Nanos = 2_000_000_000;
-/// When the user first hears that a group does not move, unless it is one that commits.
+/// The user is warned when a group has not moved for this long. A group that commits offsets gets longer.
 const STANDSTILL_NS: Nanos = 3_000_000_000;
 const PARTITIONS_NAMED_MAX: usize = 5;
 
@@ -35,7 +39,7 @@ pub(super) async fn watch(
     let name = service.config.group.as_deref().unwrap_or_default();
     let mut watcher = Watcher::new(&service.config, &service.under_way, groups.sight(), first, clock::now());
     let mut has_failed = false;
-    // The error of the last poll. A later answer makes up for one.
+    // The gap from the last poll, if that poll failed. A later answer makes up for an earlier failure.
     let mut unseen = None;
     let mut pauses = Pauses::default();
     let polling = async {
@@ -46,6 +50,8 @@ pub(super) async fn watch(
             let now = clock::now();
             unseen = answer.as_ref().err().map(|error| Gap::unseen(error));
             let pause = pauses.after(now - asked);
+            // Without results, polls are our only view of the service. A failed or slow one must not look like its
+            // outage.
             if service.config.results.is_none() && (answer.is_err() || now - asked > SLOW_ANSWER_NS) {
                 records
                     .borrow()
@@ -57,6 +63,7 @@ pub(super) async fn watch(
             }
             let trouble = match answer {
                 Ok(state) => watcher.take(poll, &state, &mut records.borrow_mut(), now),
+                // Only the first failed poll is reported.
                 Err(_) if has_failed => None,
                 Err(error) => {
                     has_failed = true;
@@ -72,20 +79,22 @@ pub(super) async fn watch(
     stop.run_until_cancelled::<_>(polling).await.unwrap_or(());
     let ended = clock::now();
     let grown = tokio::time::timeout(FINISH_LIMIT, groups.grown_neighbours(&service.config)).await;
+    // If the broker does not tell in time which neighbours got messages, all known ones may have.
     let grown = grown.unwrap_or_else(|_| groups.into_neighbours());
     let seen = &mut records.borrow_mut().seen;
     let is_unseen = unseen.is_some();
+    // A failed last poll matters only if some of our messages were still open.
     if service.under_way.not_passed() + service.under_way.in_stages() > 0 {
         seen.gaps.extend(unseen);
     }
     watcher.finish(seen, &grown, ended);
-    // A group that we no longer see may well move.
+    // If the last poll failed, the partitions may have moved unseen, so none is reported as standing still.
     if is_unseen && let Some(group) = &mut seen.figures.group {
         group.still_partitions.clear();
     }
 }
 
-/// A queue beside the one that is watched, with the flag that would follow it.
+/// Describes a neighbour that the trial did not watch, with the command-line flag that would make it watch that queue.
 fn unfollowed(neighbour: &Neighbour, own_group: Option<&String>) -> Unfollowed {
     let Neighbour { name, detour, group, .. } = neighbour;
     let flag = match (detour, group) {
@@ -96,16 +105,16 @@ fn unfollowed(neighbour: &Neighbour, own_group: Option<&String>) -> Unfollowed {
     Unfollowed { name: name.clone(), flag }
 }
 
-/// A broker that answers slowly gets twice the time of its answers between two polls.
+/// Chooses the pause between two polls: twice the time that the broker takes to answer, within bounds.
 #[derive(Default)]
 struct Pauses {
     last_answer_ns: Nanos,
 }
 
 impl Pauses {
-    /// The pause after an answer that took `answer_ns`, which goes by the faster of the last two.
+    /// Returns the pause after an answer that took `answer_ns`. It goes by the faster of the last two answers.
     ///
-    /// One slow answer ends an outage. The lag is largest just then, so the next poll must not wait.
+    /// A single slow answer may be the end of an outage. The lag is largest just then, so the next poll must not wait.
     fn after(&mut self, answer_ns: Nanos) -> Duration {
         let before_ns = std::mem::replace(&mut self.last_answer_ns, answer_ns);
         Duration::from_nanos(2 * answer_ns.min(before_ns)).clamp(PAUSE_MIN, PAUSE_MAX)
@@ -118,11 +127,13 @@ pub(in crate::trial) struct Watcher<'a> {
     under_way: &'a UnderWay,
     movement: Movement,
     passed_count: u64,
-    /// The first one of each kind.
+    /// The first gap that explains missing messages, and the first that does not.
     gaps: Vec<Gap>,
 }
 
 impl<'a> Watcher<'a> {
+    /// Creates a watcher of a group whose state before the load is `first`. `sight` says what the broker knows of its
+    /// work.
     pub(in crate::trial) fn new(
         config: &'a ServiceConfig,
         under_way: &'a UnderWay,
@@ -139,7 +150,8 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Records the answer to a poll. Returns what to say of the group, once for each kind of trouble.
+    /// Records the `state` with which the broker answered `poll`. Unless results are read, the messages that the group
+    /// has passed count as done. Returns a warning when the group first has no member, or first stands still.
     pub(in crate::trial) fn take(
         &mut self,
         poll: Poll,
@@ -151,11 +163,13 @@ impl<'a> Watcher<'a> {
         self.passed_count += passed.len() as u64;
         let waiting = self.under_way.not_passed().max(self.under_way.in_stages());
         let words = self.movement.note(state, !passed.is_empty(), waiting, now);
+        // What the broker got beyond our messages came from other senders, unless it counts redeliveries as added too.
         let surplus = state.added.map(|added| added.saturating_sub(self.under_way.sent()));
         let is_unclear = state.adds_redeliveries && surplus > Some(0);
         self.movement.figures.of_others = if is_unclear { None } else { surplus };
         self.movement.figures.further_deliveries = if is_unclear { surplus } else { None };
-        // A broker moves a group beyond the messages that it removes.
+        // A broker also moves a group past the messages that it removes. Fewer deliveries than passed messages show
+        // that.
         let has_skipped = state.deliveries.is_some_and(|count| count < self.passed_count);
         let removed = if has_skipped { Some(Gap::removed()) } else { None };
         if self.under_way.ids.shard.of > 1 {
@@ -172,27 +186,33 @@ impl<'a> Watcher<'a> {
         words
     }
 
-    /// Adds the group's figures and gaps to `seen`. `grown` has the neighbours that got messages.
+    /// Adds the group's figures and gaps to `seen`, at the end of the trial. `grown` has the neighbours that got
+    /// messages.
     pub(in crate::trial) fn finish(self, seen: &mut Seen, grown: &[Neighbour], now: Nanos) {
         let Movement { mut figures, standstill_ns, before: last, .. } = self.movement;
         figures.not_passed = self.under_way.not_passed();
         figures.unfollowed = grown.iter().map(|one| unfollowed(one, self.config.group.as_ref())).collect();
         if let Some(passing) = self.under_way.passing() {
+            // The group also works on these topics, which grew too. Our messages may have gone on to them.
             for name in passing.way.also_read().filter(|name| grown.iter().all(|one| one.name != **name)) {
                 figures.unfollowed.push(Unfollowed { name: name.clone(), flag: format!("--then {name}") });
             }
             let step_ns = passing.longest_step_ns();
             figures.longest_step_s = step_ns.map(clock::seconds);
             if self.movement.has_ever_moved {
+                // A partition stands still if it has not moved for the usual limit, nor for two of the group's longest
+                // steps.
                 let since = now.saturating_sub(standstill_ns.max(2 * step_ns.unwrap_or(0)));
                 figures.still_partitions = passing.still_partitions(&self.config.to, since);
                 figures.still_partitions.truncate(PARTITIONS_NAMED_MAX);
             }
-            // With results, the group has no say in what is done. Without a member, it takes no further step.
+            // The group may have finished messages that its next commit would show. That is irrelevant if results
+            // decide what is done, and a group without a member commits no more.
             let may_step = self.config.results.is_none() && last.members != Some(0);
             let load_end = self.under_way.load().map_or(0, |load| *load.end());
             seen.figures.may_be_done = may_step && passing.may_have_finished(load_end);
         }
+        // Work may go on in a queue that we did not watch.
         seen.hides_work |= !figures.unfollowed.is_empty();
         seen.figures.group = Some(figures);
         seen.gaps.extend(self.gaps);
@@ -230,10 +250,12 @@ impl Movement {
         }
     }
 
-    /// Notes the state of the group. Returns a warning when it first has no member, or first stands still. `not_passed` counts our own
-    /// messages.
+    /// Notes the state of the group. Returns a warning when it first has no member, or first stands still.
+    ///
+    /// `has_passed` says whether this poll showed it past more of our messages, and `not_passed` is how many of ours it
+    /// still has to do. A group with none to do is never reported.
     fn note(&mut self, state: &GroupState, has_passed: bool, not_passed: u64, now: Nanos) -> Option<String> {
-        // It may still work on the messages of others.
+        // A shrinking lag is movement too: the group may still be working on the messages of other senders.
         let has_less_lag = state.lag.zip(self.before.lag).is_some_and(|(lag, before)| lag < before)
             || state.lag_of_stages < self.before.lag_of_stages;
         let mut others = state.other_partitions.iter().zip(&self.before.other_partitions);

@@ -1,4 +1,8 @@
-//! What a trial with a service proves: the ledger's counts, held against the broker's own and against the group.
+//! Decides what a trial with a service proves, from the ledger's counts, the broker's own counts and the group's
+//! progress.
+//!
+//! A *gap* is a reason why our observations prove nothing. Any gap prevents a pass. A gap that `explains_missing` also
+//! keeps the service from being blamed for missing messages.
 
 use std::time::Duration;
 
@@ -29,11 +33,15 @@ impl Seen {
         // A result proves its message done, whatever else the broker did.
         let has_all_results = config.results.is_some() && trial.delivery.lost + trial.not_received == 0;
         self.gaps.retain(|gap| !(gap.explains_missing && has_all_results));
+        // The first gap is the one that the user is told, so those that explain missing messages come first.
         self.gaps.sort_by_key(|gap| !gap.explains_missing);
         self.figures.has_gap = !self.gaps.is_empty();
         self.figures.may_be_done |= self.gaps.iter().any(|gap| gap.explains_missing);
+        // This judges the trial anew, which the checks below rely on. The completed figures are stored again at the
+        // end.
         trial.take_service(self.figures.clone());
-        // A trial that was cut short cannot tell a result that is late from one that a filter will never give.
+        // Only a trial that waited until the drain deadline can tell a late result from one that the service will never
+        // give.
         let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
         self.figures.may_be_done |= trial.lacks_messages() && !has_waited && self.not_passed() == 0;
         if trial.delivery.acknowledged > 0
@@ -41,6 +49,7 @@ impl Seen {
         {
             trial.add_fact(Fact::Unproven(cause));
         }
+        // If the last messages in a row have no result, the service has stopped, and has no time to catch up.
         let mut has_stopped = false;
         if trial.delivery.lost > 0
             && let Some(results) = &mut self.figures.results
@@ -62,7 +71,8 @@ impl Seen {
         self.figures.group.as_ref().map_or(0, |group| group.not_passed)
     }
 
-    /// What keeps the trial from proving that the service is done with every message, if anything does.
+    /// Returns the reason why the trial does not prove the service done with every message; `None` if nothing is open.
+    /// `has_waited` says whether the trial waited until the drain deadline.
     fn why_not_verified(
         &self,
         trial: &Trial,
@@ -93,8 +103,8 @@ impl Seen {
         }
     }
 
-    /// Notes how long after the load the service was done, or estimates that if it was still at work. `start` and `end` are the first and
-    /// the last due time.
+    /// Notes how long after the load the service was done. If it was still at work when the trial ended, estimates that
+    /// time from its pace so far. `start` and `end` are the first and the last due time of the load.
     fn add_catch_up(&mut self, trial: &Trial, [start, end]: [Nanos; 2], timeout: Duration) {
         if self.done == 0 {
             return;
@@ -108,7 +118,7 @@ impl Seen {
             let left_per_done = trial.not_received as f64 / self.done as f64;
             let worked_s = clock::seconds(self.last_done.saturating_sub(start));
             let estimate_s = last_done_s + left_per_done * worked_s;
-            // It has lost its pace if it should have been done by now.
+            // If the estimate has already passed, the service has lost its pace, and no estimate is given.
             if estimate_s > clock::seconds(self.ended.saturating_sub(end)) {
                 self.figures.estimated_catch_up_s = Some(estimate_s);
             }

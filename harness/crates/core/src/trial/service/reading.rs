@@ -14,17 +14,20 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long the broker may take to end the reading and to tell its counts.
 pub(super) const FINISH_LIMIT: Duration = Duration::from_secs(15);
 
-/// The messages that came at one time.
+/// One batch of messages, which arrived at the same time.
 pub(super) struct Arrival<'a> {
     pub(super) messages: std::vec::Drain<'a, Message>,
-    /// One for each message, or none at all.
+    /// Where each message is stored on the broker: one entry for each message, or none at all.
     pub(super) places: Vec<Place>,
     pub(super) at: Nanos,
-    /// Others may have passed unseen.
+    /// If the read failed, other messages may have passed unseen.
     pub(super) error: Option<&'a QueueError>,
 }
 
-/// Hands each batch to `take`. Ends with `stop`, or when `take` breaks. Returns what the broker's own counts show at the end.
+/// Reads `source` and hands each batch to `take`, until `stop` is cancelled or `take` breaks. Then hands over one last
+/// batch with the messages that were still on their way.
+///
+/// Returns a `Gap` if the broker's own counts differ from what was read, or the broker does not answer at the end.
 pub(super) async fn read_all(
     source: &mut dyn Results,
     stop: &CancellationToken,

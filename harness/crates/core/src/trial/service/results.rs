@@ -1,4 +1,7 @@
-//! Reads a service's results, and finds the messages of each.
+//! Reads a service's results, and matches each to our messages by the ids in it.
+//!
+//! A *result* is a message that the service publishes when it has handled one of ours. A *gap* is a reason why our
+//! observations prove nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,9 +27,10 @@ mod typical;
 use repeats::Repeats;
 use typical::Typical;
 
-/// A service may send another event with the id just before the result that we look for.
+/// How long to wait for a match after a result had our id in the wrong place. A service may send another event with the
+/// id just before the result that we look for.
 const MISPLACED_NS: Nanos = 2_000_000_000;
-/// So many messages keep their last unexpected result, one of which the answer shows.
+/// At most this many messages keep their last unexpected result. The summary shows one as an example.
 const EXAMPLES_MAX: usize = 1_024;
 
 /// A result that matched nothing, while none has matched yet.
@@ -55,7 +59,8 @@ pub(in crate::trial) struct Reader<'a> {
     found: Vec<Match>,
 }
 
-/// Matches the service's results with our messages. Ends with `stop`, or ends the trial if results come and none matches.
+/// Reads the service's results and matches them with our messages, until `stop`. If results come and none matches, it
+/// fails the trial with advice for the user.
 pub(super) async fn read(
     service: &Service,
     mut results: Box<dyn Results>,
@@ -69,6 +74,7 @@ pub(super) async fn read(
             reader.take(&result, &mut records.borrow_mut(), at);
         }
         if let Some(error) = error {
+            // The pause before the next read must not look like an outage of the service.
             records.borrow().recorder.lock().windows.clock().note_unseen(at, at + clock::nanos(RETRY_PAUSE));
             if unseen.replace(Gap::unseen(error)).is_none() {
                 service.notices.warn(format!("some results may have passed unseen: {error}"));
@@ -86,8 +92,9 @@ pub(super) async fn read(
 }
 
 impl<'a> Reader<'a> {
-    /// `None` unless results are read.
+    /// Returns `None` if the configuration does not say where a result has the id, as in a trial that reads no results.
     pub(in crate::trial) fn new(config: &'a ServiceConfig, under_way: &'a UnderWay) -> Option<Self> {
+        // If the user has said which results finish a message, differing results need no guessing.
         let is_done_stated = !config.expect.is_empty() || config.results_per_message.is_some();
         Some(Self {
             config,
@@ -105,13 +112,15 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Finds the messages whose ids a result has, and counts it for those of this shard.
+    /// Handles one result: finds the messages whose ids it has, and counts it for those that this shard sent.
     pub(in crate::trial) fn take(&mut self, result: &Message, records: &mut Records, now: Nanos) {
         let ids = self.under_way.ids;
         let end = self.under_way.numbers_end();
         self.matcher.find(result, ids.end_of_all(end), &mut self.found);
         let is_unreadable = self.found.iter().any(|one| one.fit == Fit::Unreadable);
         if self.found.is_empty() || (is_unreadable && self.matcher.cannot_reach_id(result)) {
+            // No match. Until the first match, one such result is kept to advise the user, preferably one that has our
+            // id in another place.
             let is_shown_already = self.unmatched.as_ref().is_some_and(|known| known.misplaced.is_some());
             if !self.has_matched && !is_shown_already && end > 0 {
                 let misplaced = locate(ids, result, end).map(|place| (place, now));
@@ -123,6 +132,7 @@ impl<'a> Reader<'a> {
             self.has_matched = true;
             self.unmatched = None;
         }
+        // Only the messages that this shard has sent count here.
         self.found.retain(|one| one.number < end && ids.own_place(one.number).is_some());
         if self.found.is_empty() {
             return;
@@ -131,6 +141,7 @@ impl<'a> Reader<'a> {
             self.unreadable.get_or_insert_with(|| result.clone());
         } else if let Some(repeats) = &mut self.repeats {
             repeats.note(self.found.iter().map(|one| one.number), result, now);
+            // The trial must not end before it is clear whether several differing results per message are usual.
             let until = repeats.decided_at(clock::nanos(self.config.timeout.0));
             self.under_way.await_further_results(until.unwrap_or(0));
         }
@@ -167,7 +178,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The ledger counts it as repeated, or as the result of a rejected message.
+    /// Enters a result for a message that was not awaited in the ledger. It counts as a duplicate if the message was
+    /// done before, or as resurrected if the broker had rejected the message.
     fn count_repeat(&self, number: u64, records: &Records) {
         let (producer, sequence) = self.under_way.ids.sender(number);
         records.ledger.lock().receive(producer, 0, sequence, || false);
@@ -175,7 +187,8 @@ impl<'a> Reader<'a> {
 
     /// Adds the figures and gaps of the results to `records`.
     ///
-    /// `copies` are those that the broker itself made of our messages, and `sent` is one of those messages.
+    /// `copies` is the number of our own messages that the broker itself copied to the results' destination. `sent` is
+    /// one of our messages, whose credentials are removed from the results that are shown as examples.
     pub(in crate::trial) fn finish(self, copies: u64, sent: &Message, records: &mut Records) {
         for number in self.repeats.iter().flat_map(Repeats::late_repeats) {
             self.count_repeat(number, records);
@@ -215,7 +228,8 @@ impl<'a> Reader<'a> {
         });
     }
 
-    /// Since when the service may have seen a message of ours. Only its group can deny that.
+    /// Returns the time since which the service may have been working on our messages: when its group first passed one,
+    /// or the start of the load if no group is watched. Returns `None` if that has not happened yet.
     fn reached_ours_at(&self) -> Option<Nanos> {
         match self.config.group {
             Some(_) => self.under_way.first_passed(),
@@ -223,7 +237,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether results have come for so long without a match that none will match.
+    /// Whether to give up because results come and none matches. That is soon after a result had our id in the wrong
+    /// place, or else once the service has had our messages for the whole timeout.
     fn is_hopeless(&self, now: Nanos) -> bool {
         let Some(unmatched) = &self.unmatched else { return false };
         if let Some((_, since)) = unmatched.misplaced {
@@ -233,7 +248,8 @@ impl<'a> Reader<'a> {
             .is_some_and(|since| now.saturating_sub(since) >= clock::nanos(self.config.timeout.0))
     }
 
-    /// Why the trial has no result, if results came and none matched.
+    /// Returns an error message with advice, if results came and none matched. Returns `None` if one matched, none
+    /// came, or the service has not reached our messages yet.
     fn complaint(&self) -> Option<String> {
         let Unmatched { result, misplaced } = self.unmatched.as_ref()?;
         let advice = match misplaced {
@@ -254,7 +270,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A result on one line, without the credentials that `sent` had.
+/// Formats a result on one line, without the credentials that our message `sent` had.
 fn shown(sent: &Message, result: Message) -> String {
     show(&without_credentials_of(sent, result)).join("; ")
 }

@@ -44,7 +44,8 @@ struct PhaseState<P> {
     phase: u16,
 }
 
-/// Runs one phase and gives the sender back.
+/// Runs one phase, and returns the sender together with the phase's result. The outer error means that the phase could
+/// not be set up, and the sender is then dropped.
 pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
     sender: Sender<P>,
     queue: &Q,
@@ -68,6 +69,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
         phase: order.index,
     });
     let attack = attack(&state, profile, before, &order).map_err(|error| failed(&error))?;
+    // Tells goose to stop when the trial is halted. It never completes, so that goose can wind down by itself.
     let stopping = async {
         while !order.halt.is_triggered() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -80,6 +82,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
         never = stopping => match never {},
     };
     let result = match attacked {
+        // The counts of a halted phase are not compared.
         Ok(_) if order.halt.is_triggered() => Ok(()),
         Ok(metrics) => agree(&metrics, state.counts()),
         Err(error) => Err(failed(&error)),
@@ -92,7 +95,7 @@ fn failed(error: &GooseError) -> TrialError {
     TrialError::Users(error.to_string())
 }
 
-/// The attack of a phase that begins with `before` users.
+/// Configures the goose attack of a phase that begins with `before` users, with one scenario for each kind of user.
 fn attack<P: Publisher>(
     state: &Arc<PhaseState<P>>,
     profile: &Profile,
@@ -101,6 +104,7 @@ fn attack<P: Publisher>(
 ) -> Result<GooseAttack, GooseError> {
     let phase = &profile.phases[usize::from(order.index)];
     let seconds = phase.duration.0.as_secs();
+    // A goose test plan is a list of `users,seconds` steps. The final `0,0` stops all users at once.
     let plan = match (before, order.in_flight) {
         (1.., to) if seconds > 1 => format!("{before},1;{to},{};0,0", seconds - 1),
         (_, to) => format!("{to},{seconds};0,0"),
@@ -148,11 +152,13 @@ impl<P: Publisher> PhaseState<P> {
     /// Sends one record as `user` and records its outcome.
     async fn send(&self, user: &mut GooseUser, bodies: &Bodies) -> TransactionResult {
         let place = self.settlement.in_flight.take().await;
+        // The slot selects the body, so that it varies by user and by request.
         let slot = u64::try_from(user.get_iterations()).unwrap_or(0) + user.weighted_users_index as u64;
         let due = ScheduledSend { phase: self.phase, slot, at: None, place };
         let prepared =
             self.sender.lock().as_mut().map(|sender| sender.prepare(&due, bodies.shared_body(slot)));
         let Some((message, sent)) = prepared else {
+            // The phase is over, and has taken the sender back.
             self.settlement.in_flight.free(place);
             return Ok(());
         };
@@ -192,6 +198,8 @@ impl<P: Publisher> PhaseState<P> {
         user.set_failure("not accepted", &mut answered.request, None, None)
     }
 
+    /// Returns our own counts of this phase's requests. One with an unknown outcome counts as failed, as it does for
+    /// goose.
     fn counts(&self) -> Counts {
         let records = self.settlement.outcomes.records.lock();
         let phase = usize::from(self.phase);

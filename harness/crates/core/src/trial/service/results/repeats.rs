@@ -1,4 +1,7 @@
 //! Notices a service that gives several differing results for a message, such as STARTED and then SUCCESS.
+//!
+//! Further results are *repeats*, which the ledger counts as duplicates, unless they are the service's normal way to
+//! answer. That is assumed if most messages get differing results.
 
 use std::collections::HashMap;
 
@@ -30,7 +33,7 @@ struct FirstResult {
 }
 
 impl Repeats {
-    /// Notes a result for the messages with these `numbers`, and whether it differs from the first that each had.
+    /// Notes a result for the messages with these `numbers`, and whether it differs from the first result of each.
     pub(super) fn note(&mut self, numbers: impl Iterator<Item = u64>, result: &Message, now: Nanos) {
         let mut of_result = None;
         for number in numbers.filter(|number| *number < MESSAGES_MAX) {
@@ -47,7 +50,8 @@ impl Repeats {
         }
     }
 
-    /// Notes a result for a message that is done. Returns whether it is known to be a repeat.
+    /// Notes a further result for a message that is already done. Returns true if it is known to be a repeat. If the
+    /// message had differing results, it returns false for now, and `late_repeats` decides at the end.
     pub(super) fn is_repeat(&mut self, number: u64) -> bool {
         match self.first_results.get_mut(&number) {
             Some(first) if first.has_other => {
@@ -55,11 +59,13 @@ impl Repeats {
                 false
             }
             Some(_) => true,
+            // This message was not examined, so it is judged by the others.
             None => !self.are_usual(),
         }
     }
 
-    /// The message of each result that has turned out to be a repeat after all.
+    /// Returns the message number of each result that `is_repeat` left open, once for each result. The list is empty if
+    /// differing results have turned out to be usual, since those results are then no repeats.
     pub(super) fn late_repeats(&self) -> Vec<u64> {
         let mut numbers = Vec::new();
         if !self.are_usual() {
@@ -77,8 +83,8 @@ impl Repeats {
         self.differing * 2 > self.first_results.len()
     }
 
-    /// While it is open whether differing results are usual: the time by which the other results should have come.
-    /// It is at most `timeout_ns` away.
+    /// Returns the time until which to wait for further results, to learn whether differing results are usual. It is at
+    /// most `timeout_ns` after the latest first result. Returns `None` if no result has differed, or most already do.
     pub(super) fn decided_at(&self, timeout_ns: Nanos) -> Option<Nanos> {
         if self.differing == 0 || self.are_usual() {
             return None;
@@ -87,6 +93,7 @@ impl Repeats {
     }
 }
 
+/// Hashes a result's header values, key and body.
 fn hash_of(result: &Message) -> u64 {
     let values = result.headers.iter().map(|(_, value)| value);
     values.chain([&result.key, &result.payload]).fold(0, |hash, part| xxh3_64_with_seed(part, hash))

@@ -3,11 +3,11 @@
 use queuebench_queue::message::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Of the later results, only every so many is examined.
+/// The first `FIRST` results are all examined, and after them only one in `STRIDE`.
 const FIRST: u64 = 1_024;
 const STRIDE: u64 = 61;
 
-/// Boyer and Moore's vote. If most results have one shape, it ends with one of those.
+/// Boyer and Moore's majority vote. If most results have the same shape, the final candidate has that shape.
 #[derive(Default)]
 pub(super) struct Typical {
     count: u64,
@@ -17,7 +17,8 @@ pub(super) struct Typical {
 }
 
 impl Typical {
-    /// Lets a result vote for its shape. A later one stands for all that were skipped before it.
+    /// Lets the result of the message `number` vote for its shape. After the first `FIRST` results, only one in
+    /// `STRIDE` votes, with the weight of all that were skipped.
     pub(super) fn note(&mut self, number: u64, result: &Message) {
         self.count += 1;
         let weight = match self.count {
@@ -36,13 +37,14 @@ impl Typical {
         }
     }
 
-    /// The result that has won, with the number of its message.
+    /// Returns the number of the winning result's message, and that result; `None` if there was no result.
     pub(super) fn into_result(self) -> Option<(u64, Message)> {
         self.candidate.map(|(number, result, _)| (number, result))
     }
 }
 
-/// The names of its headers, and the words of its body that are no ids, times or amounts.
+/// Hashes the shape of a result: the names of its headers and the words of its body, in any order. Words with a digit,
+/// or of hexadecimal letters only, are left out, since they are likely ids, times or amounts.
 fn shape_of(result: &Message) -> u64 {
     let words = result.payload.split(|byte| !byte.is_ascii_alphanumeric());
     let plain =
