@@ -1,10 +1,12 @@
 //! Runs one trial in this process: sends a profile's load to one queue, and receives it.
 //!
-//! [`run`] starts the threads, has the driver take them through the phases, and then waits for the last messages. Each producer and
-//! each consumer is a task. With few clients, each task has a thread of its own; thousands of clients share those threads.
+//! [`run`] starts the threads, has the driver take them through the phases, and then waits for the last messages. Each
+//! producer and each consumer is a task. With few clients, each task has a thread of its own; thousands of clients
+//! share those threads.
 //!
-//! The threads share as little as possible while the load runs, so that they do not delay each other: counters with a single writer, the
-//! number of the next message, and each producer's table of messages in flight. Consumers that work on their messages also share a tally.
+//! The threads share as little as possible while the load runs, so that they do not delay each other: counters with a
+//! single writer, the number of the next message, and each producer's table of messages in flight. Consumers that work
+//! on their messages also share a tally.
 
 use std::time::Duration;
 

@@ -37,7 +37,8 @@ impl Arrival {
         self.quiet >= needed
     }
 
-    /// How long the queue must keep saying that it is empty before the missing messages count as lost.
+    /// Returns how long the queue must keep saying that it is empty before the missing messages count as lost.
+    /// Uncertain counts point to a fault, after which a server may wrongly report an empty queue for a while.
     pub(crate) fn empty_for(&self) -> Duration {
         if self.counts_uncertain && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
     }

@@ -65,8 +65,10 @@ pub(crate) struct Collected {
     pub(crate) after: OwnUsage,
 }
 
-/// Builds the outcome. Each of the `groups` consumer groups must receive every message; `judge` derives the delivery
-/// verdict from the ledger.
+/// Builds the trial's measurement from what its threads recorded: phases, histograms, ledger and time series.
+///
+/// Each of the `groups` consumer groups must receive every message. `judge` derives the delivery verdict from the
+/// ledger, which lists what was acknowledged and what was received.
 pub(crate) fn assemble(
     mut collected: Collected,
     plan: &Plan,
@@ -126,16 +128,18 @@ pub(crate) fn assemble(
         super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread.clone());
     }
     super::bounds::judge_in_flight(&mut trial.phases);
+    // The runner's order to end the load also says when the servers were upgraded.
     if let Some(order) = spec.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
+    // Only the analysis of faults and outages needs the times of the messages.
     if spec.profile.has_faults() || by_due_time.times.watch.is_some() {
         trial.message_times = Some(by_due_time.times);
     }
     Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
 }
 
-/// The figures of each phase that was begun, and the histograms from which its latencies come.
+/// Returns the figures of each phase that was begun, and the histograms from which its latencies come.
 fn phases_and_histograms(
     collected: &Collected,
     plan: &Plan,
@@ -148,11 +152,12 @@ fn phases_and_histograms(
     for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
         let merged = Merged::from_threads(collected, index);
         let mut phase = Phase { timeline, ..merged.phase(collected, index, plan, spec) };
+        // A subject whose work has merely become slower must not look like one with a backlog.
         phase.allow_for_slower_work(phases.last(), may_stall(&spec.profile, index));
         phase.take_rates_from_timeline();
         phase.load_verdict = merged.load_verdict(&phase, mark, spec);
         phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
-        // Simulated users keep their own time.
+        // Only the pacer delays messages on purpose. Closed phases and simulated users do not use it.
         if phase.model == Model::Open && spec.profile.users.is_empty() {
             let pacing = spec.profile.pacing_facts();
             phase.pacing = Some(pacing);
@@ -192,9 +197,11 @@ struct AllByDueTime {
 }
 
 impl AllByDueTime {
-    /// Takes those records out of `collected`, and adds the times in which no consumer was meant to read.
+    /// Takes the records by due time out of `collected`, and merges those of all threads. Also lists, as `unread`, the
+    /// periods in which messages wait by design because no consumer is meant to read.
     fn take(collected: &mut Collected, spec: &TrialConfig, groups: u16) -> Self {
         let mut times = MessageTimes { groups, ..MessageTimes::default() };
+        // All threads share one clock, which holds the records of each topic and partition. Any thread leads to it.
         if let Some(producer) = collected.producers.first() {
             times.parts = producer.send.windows.clock().take_parts();
         }
@@ -213,6 +220,7 @@ impl AllByDueTime {
             take_by_due_time(&mut consumer.recorder.windows, &mut times, &mut deliveries);
         }
         let clock = collected.producers.first().map(|producer| producer.send.windows.clock());
+        // Only a trial that looks for outages has watched times.
         if let Some(watched) = clock.and_then(WindowClock::take_watched_times) {
             times.absorb(watched);
             // Nobody knows how long a group waits by design after the profile has changed its consumers.
@@ -272,13 +280,14 @@ impl Merged {
         }
     }
 
-    /// The record of the phase at `index`: its times, rates, counts and latencies, without verdicts.
+    /// Builds the record of the phase at `index`: its times, rates, counts and latencies, without verdicts.
     #[expect(clippy::cast_precision_loss, reason = "counts of messages are exact below 2^53")]
     fn phase(&self, collected: &Collected, index: usize, plan: &Plan, spec: &TrialConfig) -> Phase {
         let mark = &collected.marks[index];
         let origin = collected.origin;
         let written = &spec.profile.phases[index];
         let plan = &plan.phases[index];
+        // Only an open phase has a schedule. A closed phase ends with its last send or acknowledgement.
         let end = if plan.schedule.is_some() {
             // Messages that go out late prolong an open phase, but never into the next one.
             let next_start = collected.marks.get(index + 1).map_or(Nanos::MAX, |next| next.start);
@@ -293,6 +302,7 @@ impl Merged {
             // Slots that were due after a stop were never offered, and do not count as unsent.
             let offering = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
             offered_per_s = Some(schedule.slots_within(offering) as f64 / offering.as_secs_f64().max(1e-9));
+            // Messages that fell due just before a stop had no chance to go out, so they are not owed either.
             let was_stopped = offering < written.duration.0;
             let owing = if was_stopped { offering.saturating_sub(STOP_MARGIN) } else { offering };
             unsent = schedule.slots_within(owing).saturating_sub(self.sent);
@@ -324,9 +334,12 @@ impl Merged {
         }
     }
 
-    /// The harness limited the phase if it had no CPU left. Or it sent late although nothing blocked the producers, and that
-    /// lag explains how long messages waited.
+    /// Decides whether the phase reached its offered load, and whether the harness itself was the limit.
+    ///
+    /// The harness was the limit in two cases. Either it used nearly all cores. Or it sent late although nothing
+    /// blocked the producers, and that lag explains how long messages waited.
     fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, spec: &TrialConfig) -> LoadVerdict {
+        // While no consumer reads, messages wait by design, so their latency says nothing about the lag.
         let is_unread = phase.timeline.as_ref().is_some_and(|timeline| timeline.is_unread);
         let is_late = phase.offered_per_s.is_some()
             && self.blocked == 0
@@ -334,6 +347,7 @@ impl Merged {
             && (is_unread || explains_wait(&self.lag, &self.end_to_end));
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));
+        // The CPU time of an embedded subject is part of this process's, so it says nothing about the harness.
         let is_saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
         if is_late || is_saturated {
             LoadVerdict::GeneratorLimited
@@ -345,7 +359,7 @@ impl Merged {
     }
 }
 
-/// The sum of some threads' histograms.
+/// Adds up the histograms of several threads.
 fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> {
     let mut whole = new_histogram();
     for part in parts {
@@ -354,7 +368,8 @@ fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> 
     whole
 }
 
-/// The time series of a trial: the counts and percentiles of every window up to the last in which anything happened.
+/// Builds the time series of a trial: the counts and percentiles of every window of time, up to the last in which
+/// anything happened.
 #[expect(clippy::cast_precision_loss, reason = "window numbers are far below 2^53")]
 fn series(
     window_ns: u64,
@@ -392,7 +407,7 @@ fn count_in_window(series: &WindowSeries, index: u64) -> u64 {
     series.get(&index).map_or(0, |window| window.latency.len())
 }
 
-/// `None` for a window without a message.
+/// Returns a quantile of the latencies in the window at `index`, or `None` if that window has no message.
 #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53")]
 fn percentile_in_window_us(series: &WindowSeries, index: u64, quantile: f64) -> Option<f64> {
     let latency = &series.get(&index)?.latency;
@@ -402,14 +417,15 @@ fn percentile_in_window_us(series: &WindowSeries, index: u64, quantile: f64) -> 
     Some(latency.value_at_quantile(quantile) as f64 / 1e3)
 }
 
-/// Whether sends were late although the subject answered fast. One that acknowledged nothing did not.
+/// Whether the harness sent late through its own fault: the p99 of the schedule `lag` exceeds both its limit and the
+/// p99 of the subject's `service` time. False if the subject acknowledged nothing, since it may then be the cause.
 fn is_late_by_itself(lag: &Histogram<u64>, service: &Histogram<u64>, slack_ns: u64) -> bool {
     let lag_ns = lag.value_at_quantile(0.99);
     lag_ns > LAG_LIMIT_NS + slack_ns && !service.is_empty() && service.value_at_quantile(0.99) < lag_ns
 }
 
-/// Whether late sends are at least half of what the slowest messages waited beyond the fastest, and more than noise in
-/// their whole latency.
+/// Whether late sending explains the end-to-end latency. The p99 of the schedule `lag` must be at least half of the
+/// spread between the fastest message and the p99, and more than noise compared with that p99.
 #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53")]
 fn explains_wait(lag: &Histogram<u64>, end_to_end: &Histogram<u64>) -> bool {
     let lag_ns = lag.value_at_quantile(0.99);

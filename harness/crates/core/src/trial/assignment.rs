@@ -1,4 +1,6 @@
 //! Which consumers have partitions, where a group divides them.
+//!
+//! A consumer group's members divide the partitions of a topic in a *rebalance*. A *shard* is one process of a trial.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,8 @@ const BALANCE_LIMIT: Duration = Duration::from_secs(15);
 /// Asking the server about each topic takes time too.
 const LIMIT_FOR_TOPIC: Duration = Duration::from_millis(50);
 
-/// How each group of each topic has divided its partitions, as this shard's members know it.
+/// Returns how each group of each topic has divided its partitions, as this shard's consumers know it. The queue of
+/// dead letters is left out.
 fn known_to_members(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Vec<Assignment> {
     queues.iter().take(trial.profile.workload.topics.into()).flat_map(|topic| topic.assignments()).collect()
 }
@@ -31,16 +34,18 @@ fn is_balanced(assignment: &Assignment) -> bool {
     members.iter().sum::<usize>() >= *partitions && members.iter().all(|own| fair.contains(own))
 }
 
-/// Waits for the groups' first rebalance. False if it does not end. `is_coordinated` says that the shards share
-/// their groups.
+/// Waits for the end of the groups' first rebalance. Returns false if it does not end in time. `is_coordinated` says
+/// that the shards share their groups.
 ///
-/// Between its two rounds, nobody reads the partitions that move. That wait would count as the server's latency.
+/// Between the two rounds of a rebalance, nobody reads the partitions that move. If the load began then, that wait
+/// would count as the server's latency.
 pub(super) async fn until_balanced(
     queues: &[Arc<dyn Topic>],
     trial: &TrialConfig,
     is_coordinated: bool,
 ) -> bool {
-    // The others start only once the first is ready, so they wait for it and not it for them.
+    // The other shards start only once the first is ready. So the first expects only its own consumers, and the others
+    // expect those of all shards.
     let shards = if is_coordinated && trial.shard.index > 0 { trial.shard.of } else { 1 };
     let members = first_members(&trial.profile) * usize::from(shards);
     let balanced = async {
@@ -74,13 +79,14 @@ async fn until_stable_at_server(queue: &dyn Topic, topic: u16, trial: &TrialConf
     }
 }
 
-/// The consumers that each group has in one shard when the load begins.
+/// Returns how many consumers each group has in one shard when the load begins.
 fn first_members(profile: &Profile) -> usize {
     let are_absent = profile.phases.first().is_some_and(|first| first.consumers == Consumers::Absent);
     if are_absent { 0 } else { profile.workload.consumers.into() }
 }
 
-/// How many consumers have no partition, and how many there are; `None` if the backend assigns none.
+/// Returns how many consumers have no partition, and how many consumers there are. Returns `None` if the backend
+/// assigns no partitions.
 pub(super) fn unassigned(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<(usize, usize)> {
     let groups = known_to_members(queues, trial);
     let partitions_by_member: Vec<usize> = groups.into_iter().flat_map(|group| group.members).collect();

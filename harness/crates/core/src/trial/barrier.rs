@@ -1,6 +1,9 @@
-//! Makes the shards of one trial begin each segment together and end together, on the order of the runner's coordinator.
+//! Makes the shards of one trial begin each segment together and end together, on the order of the runner's
+//! coordinator.
 //!
 //! A shard without a shard coordinator never waits here, and decides by its own counts.
+//!
+//! A *shard* is one process of a trial. A *segment* is a run of phases that follow each other without a pause.
 
 use std::time::Duration;
 
@@ -32,8 +35,9 @@ impl Barrier {
         self.orders.is_some()
     }
 
-    /// Waits for the order to begin `phase` and returns its start time; `None` without a coordinator. If the
-    /// order does not come, it cancels `stop`: nobody would collect the results of further load.
+    /// Waits for the order to begin `phase`, and returns the start time that it names. Returns `None` at once if there
+    /// is no coordinator. If there is one and its order does not come, this cancels `stop` and returns `None`: nobody
+    /// would collect the results of further load.
     pub(super) async fn begin(
         &mut self,
         phase: usize,
@@ -53,8 +57,9 @@ impl Barrier {
         None
     }
 
-    /// Waits for the order to end, and returns whether the drain deadline passed with messages outstanding; `None` if
-    /// no such order comes.
+    /// Waits for the order to end the trial, and returns whether the drain deadline passed with messages outstanding.
+    /// Returns `None` if no such order comes. `phases` is the number of phases: a shard that waits for that index has
+    /// finished them all.
     pub(super) async fn end(
         &mut self,
         phases: usize,
@@ -69,8 +74,11 @@ impl Barrier {
         }
     }
 
-    /// After a stop signal, lets the consumers receive for `drain`. The first shard removes the queues when it ends, so it
-    /// waits for the order that comes when the others have ended.
+    /// After a stop signal, lets the consumers receive for `drain`, or until the order to end. Returns at once without
+    /// a coordinator.
+    ///
+    /// The first shard removes the queues when it ends. So it waits longer for that order, which comes when the other
+    /// shards have ended.
     pub(super) async fn linger(&mut self, drain: Duration, is_first: bool) {
         let Some(orders) = &mut self.orders else { return };
         let ended = async { while let Some(Order::Begin { .. }) = orders.recv().await {} };
@@ -78,7 +86,8 @@ impl Barrier {
         let _ = tokio::time::timeout(limit, ended).await;
     }
 
-    /// Reports that this shard waits for `phase`, until an order comes. `None` after `stop`, and if the coordinator is gone.
+    /// Returns the coordinator's next order. Until it comes, reports regularly that this shard waits for `phase`.
+    /// Returns `None` after `stop`, and if there is no coordinator or it is gone.
     async fn next(
         &mut self,
         phase: usize,

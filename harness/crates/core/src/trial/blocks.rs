@@ -25,13 +25,14 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// The buffers of one of so many producers, which together keep to a bound of memory.
+    /// Creates the buffers of one producer. With many `producers` the blocks get smaller, so that their total memory
+    /// stays bounded.
     pub(super) fn for_one_of(producers: u16) -> Self {
         let block_bytes = BLOCK_BYTES * PRODUCERS_WITH_FULL_BLOCKS / usize::from(producers.max(1));
         Self { block_bytes: block_bytes.min(BLOCK_BYTES), piece_len: 0, pieces: Vec::new() }
     }
 
-    /// An empty buffer with room for `len` bytes.
+    /// Returns an empty buffer with room for `len` bytes.
     #[inline]
     pub(super) fn take(&mut self, len: usize) -> BytesMut {
         if len > LARGE_BYTES {
@@ -43,7 +44,7 @@ impl Blocks {
         self.pieces.pop().expect("a block holds at least one piece")
     }
 
-    /// A copy of `bytes`.
+    /// Returns a copy of `bytes`, in a piece of the block unless it is large.
     #[inline]
     pub(super) fn copy(&mut self, bytes: &[u8]) -> Bytes {
         if bytes.is_empty() {

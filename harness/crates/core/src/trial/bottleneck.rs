@@ -3,8 +3,8 @@
 //! A client's linger caps the rate of a full window: 500 messages in flight and a linger of 5 ms allow about 100,000
 //! messages a second, however fast the broker is.
 //!
-//! An open phase that carried its whole load has no bottleneck. Neither has an embedded queue, whose work is done by our
-//! threads. A consumer's work on its jobs is not blamed on the harness.
+//! An open phase that carried its whole load has no bottleneck. Neither has an embedded queue, whose work is done by
+//! our threads. A consumer's work on its jobs is not blamed on the harness.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -46,10 +46,10 @@ const THREADS: [(&str, Cause); 6] = [
 pub(crate) struct ThreadTimes(HashMap<u64, (Thread, Cause)>);
 
 impl ThreadTimes {
-    /// The times at the start of the phase at `index`.
+    /// Reads the CPU times of the trial's threads at the start of the phase at `index`.
     ///
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
-    /// leaves out threads that spin between the slots of the phase, since they are always busy.
+    /// leaves out threads that spin while they wait for the next due time, since they are always busy.
     pub(crate) fn at_start_of_phase(spec: &TrialConfig, index: usize) -> Self {
         let has_jobs = spec.profile.consumer.is_some();
         let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
@@ -61,7 +61,7 @@ impl ThreadTimes {
         })
     }
 
-    /// The times of those threads of the trial for whose name `is_watched` holds.
+    /// Reads the CPU times of the trial's threads, but only of those whose name `is_watched` accepts.
     fn now(is_watched: impl Fn(&str) -> bool) -> Self {
         let mut times = HashMap::new();
         for thread in cpu::threads().into_iter().flatten() {
@@ -74,12 +74,13 @@ impl ThreadTimes {
         Self(times)
     }
 
-    /// The busiest thread since this moment, if it had no time left.
+    /// Returns the busiest thread as a bottleneck, if it has run for nearly all the time since this reading.
     pub(crate) fn saturated(&self) -> Option<Bottleneck> {
         self.saturated_until(&Self::now(|_| true))
     }
 
-    /// The busiest thread between this moment and `end`, if it had no time left.
+    /// Returns the busiest thread as a bottleneck, if it ran for at least `BUSY_SHARE` of the time between this reading
+    /// and `end`. Returns `None` if no thread did, or if that time is too short to tell.
     fn saturated_until(&self, end: &Self) -> Option<Bottleneck> {
         let mut shares = Vec::new();
         for (id, (before, cause)) in &self.0 {
@@ -104,7 +105,8 @@ fn is_held_back(phase: &Phase) -> bool {
     phase.model == Model::Closed || phase.fell_short()
 }
 
-/// Blames a saturated thread, unless the phase at `index` carried its whole load to all of its consumers.
+/// Records the `saturated` thread as the bottleneck of the phase at `index`, but only if the phase would have sent more
+/// or its consumers fell behind. A busy thread that carried the whole load limited nothing.
 pub(super) fn judge_thread(trial: &mut Trial, index: usize, saturated: Option<Bottleneck>) {
     let Some(thread) = saturated else { return };
     let phase = &trial.phases[index];
@@ -113,8 +115,10 @@ pub(super) fn judge_thread(trial: &mut Trial, index: usize, saturated: Option<Bo
     }
 }
 
-/// Blames the window in the phases of a queue whose client waits `linger` for a batch.
+/// Sets the bottleneck of each phase whose rate was set by its window, the bound on messages in flight. `linger` is how
+/// long the queue's client waits for a batch to fill.
 pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Profile) {
+    // Latencies of two phases can be compared only if they have the same payload and no fault disturbs them.
     let are_alike = !profile.has_faults() && profile.phases.iter().all(|phase| phase.payload.is_none());
     for at in 0..phases.len() {
         let comparable: &[Phase] = if are_alike { phases } else { &[] };
@@ -124,8 +128,11 @@ pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Pr
     }
 }
 
-/// The bottleneck of a phase whose rate was set by its window of messages in flight: either the client lingered for most of that
-/// time, or the server answered as fast as in one of the `others` with a light load.
+/// Returns the bottleneck of a phase whose rate was set by its window of messages in flight, and `None` for any other
+/// phase.
+///
+/// The window is to blame in two cases. Either the client's `linger` takes up most of a message's time in flight. Or
+/// the server answered about as fast as in a lightly loaded phase among `others`, so it had room for more.
 fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottleneck> {
     if !is_held_back(phase) || phase.bottleneck.is_some() || phase.errors + phase.unknown > 0 {
         return None;

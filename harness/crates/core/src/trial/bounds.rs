@@ -1,9 +1,9 @@
 //! Finds the phases in which a bound of our clients, and not the server, set the rate or the wait.
 //!
-//! By Little's law, a bound of 4 messages and a round trip of 250 ms allow 16 messages a second. The fastest acknowledgement of
-//! the trial stands for the round trip. A phase that fell behind at about that rate was limited by the bound. One that stayed
-//! far below it was limited by the server, where its messages then waited for most of their time. A bound that allows more
-//! than was offered excuses nothing.
+//! By Little's law, a bound of 4 messages and a round trip of 250 ms allow 16 messages a second. The fastest
+//! acknowledgement of the trial stands for the round trip. A phase that fell behind at about that rate was limited by
+//! the bound. One that stayed far below it was limited by the server, where its messages then waited for most of their
+//! time. A bound that allows more than was offered excuses nothing.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::profile::{Consumers, Profile};
 
 /// Arithmetic explains a figure if it is within these multiples of the measured one.
 const EXPLAINS: RangeInclusive<f64> = 0.5..=2.0;
-/// A usual round trip is a little longer than the fastest, so a bound just above the offered rate may still hold it back.
+/// A usual round trip is a little longer than the fastest, so a bound just above the offered rate may still hold it
+/// back.
 const ABOVE_OFFERED_MAX: f64 = 1.1;
 /// A message waits for its partition's turn only if it takes longer than the batch before it and its own.
 const TURN_ROUND_TRIPS_MIN: f64 = 2.5;
@@ -33,9 +34,10 @@ struct Ceiling {
 }
 
 impl Ceiling {
-    /// This ceiling as the bottleneck of a phase, if it allows about the rate that was reached, and less than was offered.
+    /// Returns this ceiling as the bottleneck of `phase`, or `None` if it does not explain the rate `per_s` that the
+    /// phase reached.
     ///
-    /// `per_s` is the rate that `phase` reached.
+    /// It explains that rate if it allows about as much, and hardly more than the phase offered.
     fn explaining(self, phase: &Phase, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
         let allowed_per_s = self.messages / round_trip_s;
         let is_reached = peak_per_s(phase).is_none_or(|offered| allowed_per_s <= ABOVE_OFFERED_MAX * offered);
@@ -50,7 +52,7 @@ impl Ceiling {
     }
 }
 
-/// The highest rate that a phase offered; `None` for a closed one.
+/// Returns the highest rate that a phase offered in any slice of its timeline, or `None` for a closed phase.
 fn peak_per_s(phase: &Phase) -> Option<f64> {
     let mut peak = phase.offered_per_s?;
     let mut start_s = 0.0;
@@ -62,7 +64,8 @@ fn peak_per_s(phase: &Phase) -> Option<f64> {
     Some(peak)
 }
 
-/// Blames the `in_flight` of open phases. In a closed phase it is the load itself.
+/// Records the setting `in_flight` as the bottleneck of each open phase whose rate it explains. Closed phases are left
+/// out, because there `in_flight` defines the load.
 pub(super) fn judge_in_flight(phases: &mut [Phase]) {
     for phase in phases {
         let was_held_at_bound =
@@ -98,7 +101,8 @@ impl<'a> Clients<'a> {
         Self { bounds, profile, linger, message_bytes: profile.longest_message().max(1) }
     }
 
-    /// Gives each phase that has no bottleneck yet the bound that explains its rate or its wait, if one does.
+    /// Finds, for each phase that has no bottleneck yet, a bound of the clients that explains its rate or its latency,
+    /// and records it as the bottleneck.
     pub(super) fn judge(&self, trial: &mut Trial) {
         let answered = trial.phases.iter().filter(|phase| phase.service_us.count > 0);
         let Some(round_trip_s) = answered.map(|phase| phase.service_us.min / 1e6).reduce(f64::min) else {
@@ -113,12 +117,14 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// The first that explains the phase at `index`: a bound of the publishers, one of the consumers, or partitions that take turns.
+    /// Returns the first cause that explains the phase at `index`, or `None`. It tries the bounds of the publishers,
+    /// then those of the consumers, then partitions that take turns for too few requests.
     fn bottleneck(&self, trial: &Trial, index: usize, round_trip_s: f64) -> Option<Bottleneck> {
         let phase = &trial.phases[index];
         if phase.model == Model::Closed || publishers_fell_behind(phase) {
             let window = phase.in_flight.map_or(f64::INFINITY, |in_flight| in_flight as f64);
             for ceiling in self.ceilings_of_publishers() {
+                // A ceiling at or above the phase's own `in_flight` is never reached.
                 if ceiling.messages < window
                     && let Some(found) = ceiling.explaining(phase, phase.achieved_per_s, round_trip_s)
                 {
@@ -140,7 +146,7 @@ impl<'a> Clients<'a> {
         self.turns(phase, round_trip_s)
     }
 
-    /// The ceilings on what the publishers of this shard send, the lowest first.
+    /// Returns the ceilings on what the publishers of this shard send, the lowest first.
     fn ceilings_of_publishers(&self) -> Vec<Ceiling> {
         let producers = f64::from(self.profile.workload.producers);
         self.ceilings(|holder| match holder {
@@ -150,9 +156,10 @@ impl<'a> Clients<'a> {
         })
     }
 
-    /// The ceilings on what one group receives in this shard, the lowest first.
+    /// Returns the ceilings on what one consumer group receives in this shard, the lowest first.
     ///
-    /// The jobs' own figures name a prefetch or a group's limit that holds workers back.
+    /// If consumers work on jobs, the prefetch and the group's limit are left out, because the jobs' figures report
+    /// them.
     fn ceilings_of_group(&self) -> Vec<Ceiling> {
         let has_jobs = self.profile.consumer.is_some();
         let consumers = f64::from(self.profile.most_consumers());
@@ -165,7 +172,10 @@ impl<'a> Clients<'a> {
         })
     }
 
-    /// The ceilings of one side, the lowest first. `holders` counts those of a bound in one topic, and is `None` for the other side.
+    /// Turns the clients' bounds into ceilings over all topics, the lowest first.
+    ///
+    /// `holders` returns how many clients of a kind one topic has, each with the bound to itself. It returns `None` for
+    /// a kind whose bounds are to be left out.
     fn ceilings(&self, holders: impl Fn(Holder) -> Option<f64>) -> Vec<Ceiling> {
         let mut ceilings = Vec::new();
         for bound in self.bounds {
@@ -188,9 +198,11 @@ impl<'a> Clients<'a> {
         ceilings
     }
 
-    /// The bottleneck of a client with fewer requests in flight than partitions, if that explains the usual wait.
+    /// Returns a bottleneck if the client has fewer requests in flight than partitions, and that explains the median
+    /// wait for an acknowledgement. `fastest_s` is the fastest acknowledgement of the trial.
     ///
-    /// Partitions that take turns cap no rate, because their batches grow. But the usual message waits for half a round.
+    /// The partitions then take turns. That caps no rate, because their batches grow. But the median message waits for
+    /// half a round of turns.
     fn turns(&self, phase: &Phase, fastest_s: f64) -> Option<Bottleneck> {
         let round_trip_s = fastest_s - self.linger.as_secs_f64();
         let usual_s = phase.service_us.p50 / 1e6;
@@ -211,7 +223,8 @@ impl<'a> Clients<'a> {
         None
     }
 
-    /// A warning, if messages waited as long after a fault as the server waits for a consumer that is gone.
+    /// Returns a warning if, in a trial with faults, some message took about as long as the consumers' session timeout.
+    /// The server waits that long for a consumer that is gone, so the setting may explain the recovery time.
     pub(super) fn session_warning(&self, trial: &Trial) -> Option<String> {
         let timeout = self.bounds.iter().find_map(|bound| match bound {
             Bound::SessionTimeout(timeout) => Some(*timeout),

@@ -23,7 +23,7 @@ impl ShardClocks {
         Self { index: shard.index.into(), behind_ns: (0..shard.of).map(|_| AtomicI64::new(0)).collect() }
     }
 
-    /// Takes each shard's offset from one common clock.
+    /// Updates how far each shard's clock is behind ours. `offsets_ns` has each shard's offset from one common clock.
     pub fn set(&self, offsets_ns: &[i64]) {
         let Some(ours) = offsets_ns.get(self.index) else { return };
         for (behind, theirs) in self.behind_ns.iter().zip(offsets_ns) {
@@ -43,9 +43,10 @@ impl ConsumerClock {
         Self { clocks: Arc::clone(clocks), producers_per_shard }
     }
 
-    /// A message's due time on this machine's clock.
+    /// Returns a message's due time on this machine's clock.
     #[inline]
     pub(super) fn due(&self, message: &Envelope) -> Nanos {
+        // Producers are numbered shard by shard, so the number tells which shard sent the message.
         let shard = usize::from(message.producer / self.producers_per_shard);
         let behind = self.clocks.behind_ns.get(shard).map_or(0, |behind| behind.load(Ordering::Relaxed));
         message.due.saturating_add_signed(behind)

@@ -1,4 +1,8 @@
 //! A consumer: a task that receives, checks, records and acknowledges.
+//!
+//! Each message carries a *stamp*, which opens to an `Envelope`: its trial, producer, sequence number, due time and
+//! checksum. The consumer's *ledger* lists which messages it got, for the verdict on delivery. The *recorder* holds the
+//! latencies.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,7 +51,7 @@ impl SharedLedger {
         self.0.lock()
     }
 
-    /// Leaves a ledger without receipts.
+    /// Takes the ledger out, and leaves an empty one in its place.
     pub(super) fn take(&self) -> ConsumerLedger {
         std::mem::replace(&mut self.lock(), ConsumerLedger::new(0, 0, 0))
     }
@@ -107,15 +111,15 @@ pub(super) struct ConsumerSpec {
 }
 
 impl ConsumerSpec {
-    /// Records that a job is done at `now`.
+    /// Records the end-to-end latency of a job that is done at `now`.
     pub(super) fn record_done(&self, message: &Envelope, now: Nanos) {
         self.recorder.lock().receive(message.phase.into(), message.due, now);
         self.ledger.lock().latencies.note(message.phase, message.due, now);
     }
 }
 
-/// The subscription of a group, with a name unique to the trial and topic. Kafka identifies groups by name alone, so
-/// unrelated consumers in a group of the same name would wait for each other.
+/// Returns the options with which a consumer group subscribes. The group's name is unique to the trial and topic: Kafka
+/// identifies groups by name alone, so unrelated consumers in a group of the same name would wait for each other.
 pub fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
     let group = format!("qb-{trial_id:016x}-topic-{topic}-group-{group}");
     SubscribeOptions { group, prefetch: PREFETCH, acknowledge: Acknowledge::Explicit }
@@ -130,9 +134,10 @@ pub(crate) struct ConsumerTask {
     pub(super) ready: ReplySender,
 }
 
-/// The life of a consumer: it subscribes, and receives whenever it is not paused, until the trial stops it.
+/// Runs one consumer: it subscribes, and receives whenever it is not paused, until the trial stops it. After a fault it
+/// may subscribe again.
 ///
-/// An error of the queue ends only this consumer, and is noted in its `failed`.
+/// An error of the queue ends only this consumer. It is noted in `spec.failed`, and not returned.
 pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Consumed, TrialError> {
     let ConsumerTask { trial, mut spec, received, ready } = task;
     let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
@@ -160,6 +165,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         if matches!(error, SubscribeError::Closed) {
             break;
         }
+        // Each planned fault of a server excuses one broken subscription. Any further break ends the consumer.
         if !spec.resubscriber.forgives(&error) {
             let reason = error.to_string();
             spec.failed.note(TrialError::Subscribe { group: spec.group, consumer: spec.index, reason })?;
@@ -179,10 +185,10 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     Ok(Consumed { failed_acks: receiver.failed_acks, of_service: None })
 }
 
-/// Makes a consumer's first subscription, and tells the trial on `ready` that the load may begin. An absent consumer says so once its
-/// group exists, and subscribes only when it is resumed.
+/// Makes a consumer's first subscription, and reports on `ready` that the load may begin. A consumer that the profile
+/// makes absent at first only declares its group before it reports, and subscribes when it is resumed.
 ///
-/// `None` if the trial stops first, or if the queue refuses.
+/// Returns `None` if the trial stops first, or if the queue refuses the subscription.
 async fn subscribe_first<Q: Queue>(
     queue: &Q,
     options: &SubscribeOptions,
@@ -190,6 +196,7 @@ async fn subscribe_first<Q: Queue>(
     has_faults: bool,
     ready: ReplySender,
 ) -> Result<Option<Q::Subscriber>, TrialError> {
+    // Holds `ready` if the report has to wait for the subscription.
     let mut unanswered = None;
     if spec.absent {
         let declared = queue.declare_group(&options.group).await;
@@ -212,7 +219,7 @@ async fn subscribe_first<Q: Queue>(
     };
     let Some(subscribed) = spec.stop.run_until_cancelled(subscribing).await else { return Ok(None) };
     if let Some(ready) = unanswered {
-        // Before the load, the coordinator fails the trial with an error.
+        // An error that is sent here makes the coordinator fail the trial before the load begins.
         let _ = ready.send(match &subscribed {
             Ok(_) => Ok(()),
             Err(error) => Err(error.clone().into()),
@@ -237,8 +244,8 @@ struct Receiver {
 }
 
 impl Receiver {
-    /// Receives, records and acknowledges batches while the consumer is not paused. Returns at `stop`, or with the error that ends the
-    /// subscription.
+    /// Receives, records and acknowledges batches while the consumer is not paused. Returns at `stop`, or with the
+    /// error that ends the subscription.
     async fn receive<S: Subscriber>(
         &mut self,
         subscriber: &mut S,
@@ -249,8 +256,9 @@ impl Receiver {
         let mut stopped = pin!(stop.cancelled());
         loop {
             let is_paused = *self.paused.borrow_and_update();
-            // It fails once the trial has dropped its end of the channel.
+            // This future fails once the trial has dropped its end of the channel.
             let mut pause_changed = pin!(self.paused.changed());
+            // The inner loop runs until the consumer is paused or resumed.
             let changed = loop {
                 if is_paused {
                     tokio::select! {
@@ -270,8 +278,8 @@ impl Receiver {
                         () = tokio::task::yield_now() => {}
                     }
                 }
-                // Poll for messages first. Checking the signals costs more than a message, so they are checked only when
-                // there is none.
+                // Poll for messages first. Checking the signals costs more than a message, so they are checked only
+                // when there is none.
                 tokio::select! {
                     biased;
                     taken = subscriber.recv_batch(BATCH, batch) => taken?,
@@ -282,6 +290,7 @@ impl Receiver {
                 let now = clock::now();
                 self.last_received.store(now, Ordering::Relaxed);
                 let fresh = self.receipts.record(batch, now);
+                // `ack_all` empties the batch, and returns how many acknowledgements failed.
                 self.failed_acks += Delivery::ack_all(batch).await as u64;
                 Progress::add(&self.received.done, fresh);
             };
@@ -306,7 +315,8 @@ struct Receipts {
 }
 
 impl Receipts {
-    /// Checks and records a batch that arrived at `now`. Returns how many of its messages no consumer of the group had before.
+    /// Checks and records a batch that arrived at `now`. Returns how many of its messages are intact and new to the
+    /// consumer group.
     #[inline]
     fn record(&self, batch: &[impl Delivery], now: Nanos) -> u64 {
         let mut ledger = self.ledger.lock();
@@ -321,9 +331,12 @@ impl Receipts {
                     }
                 }
                 Received::Corrupted => {
+                    // The trail keeps details of single messages, which the report shows as evidence.
                     ledger.corrupted_one();
                     ledger.trail.note_altered(stamped.head(), self.trial_id, now, delivery.position());
                 }
+                // A stray is a message that is not of this trial. One from another process that runs the same plan is
+                // counted apart from those of other runs and programs.
                 Received::Stray if Envelope::is_of_same_plan(stamped.head(), self.trial_id) => {
                     ledger.stray_of_same_plan()
                 }
@@ -333,7 +346,8 @@ impl Receipts {
         fresh
     }
 
-    /// Enters an intact message into the ledger. Returns whether it is the first receipt in its group, which alone has a latency.
+    /// Enters an intact message into the ledger. Returns whether this is its first receipt in the consumer group. Only
+    /// a first receipt has its latency recorded.
     #[inline(always)]
     fn record_intact(
         &self,
@@ -347,6 +361,7 @@ impl Receipts {
         if self.follows_log
             && let Some(position) = delivery.position()
         {
+            // Note which message the log has at this position, since a fault may change the log.
             ledger.read_at(position, envelope, delivery.redelivered());
         }
         let is_new_to_consumer = ledger.receive(producer, key, sequence, || delivery.redelivered());
@@ -354,11 +369,13 @@ impl Receipts {
             ledger.trail.note(envelope, Unusual::Repeated, now, delivery.position());
             return false;
         }
+        // Without `first_receipts`, no other consumer of the group can have got the message.
         let is_new_to_group = match &self.first_receipts {
             Some(of_group) => of_group.note(producer, sequence),
             None => true,
         };
         if is_new_to_group {
+            // A due time from another machine is converted to this machine's clock.
             let due = match &self.clock {
                 Some(clock) => clock.due(envelope),
                 None => envelope.due,
@@ -366,6 +383,7 @@ impl Receipts {
             recorder.receive(usize::from(phase), due, now);
             ledger.latencies.note(phase, due, now);
             if let Some(route) = &self.route {
+                // Note that this partition delivered now, so that gaps in its service can be found.
                 route.serve(delivery.partition(), due, now);
             }
         }

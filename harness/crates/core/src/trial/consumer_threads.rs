@@ -51,7 +51,7 @@ impl Signals {
     }
 }
 
-/// What the consumers do in the first phase.
+/// Returns whether the consumers are running, paused or absent in the first phase.
 fn consumers_at_first(trial: &TrialConfig) -> Consumers {
     trial.profile.phases.first().map(|first| first.consumers).unwrap_or_default()
 }
@@ -68,7 +68,7 @@ pub(super) struct ConsumerThread {
 }
 
 impl ConsumerThread {
-    /// Waits for its end, which comes once [`Signals::stop`] is cancelled.
+    /// Waits for the thread to end, and returns what its consumers recorded. Cancel `Signals::stop` first.
     pub(super) async fn join(self) -> Result<ConsumerResult, TrialError> {
         let each = self.thread.join().await?;
         let recorder =
@@ -102,7 +102,10 @@ pub(super) struct Setup<'a> {
 }
 
 impl Setup<'_> {
-    /// The last thread is that of the dead letters, if there is such a queue. Each consumer subscribes at its turn.
+    /// Starts the threads of all consumers. Returns them with a `Turn` for each consumer, which subscribes only when
+    /// the caller gives it that turn.
+    ///
+    /// If there is a queue of dead letters, the last thread reads it.
     pub(super) fn start(&self) -> Result<(Vec<ConsumerThread>, Vec<Turn>), TrialError> {
         let workload = &self.trial.profile.workload;
         let members: Vec<Member> = (0..workload.topics).flat_map(|topic| self.members_of(topic)).collect();
@@ -133,12 +136,13 @@ impl Setup<'_> {
         topic == self.trial.profile.workload.topics
     }
 
-    /// The consumers of all groups of a topic.
+    /// Lists the consumers of all groups of a topic.
     fn members_of(&self, topic: u16) -> Vec<Member> {
         let workload = &self.trial.profile.workload;
         let group_size = self.group_size(topic);
         let senders = self.senders_to(topic);
-        // An in-process queue hands a message to one consumer, and the check would show in its rate.
+        // Consumers of a group share a check for messages that reach two of them. An in-process queue goes without: it
+        // hands each message to one consumer, and the check would lower its rate.
         let may_repeat = group_size > 1 && !self.trial.embedded;
         let all_producers = usize::from(workload.all_producers()) * usize::from(self.trial.shard.of);
         let streams = all_producers * usize::from(workload.groups);
@@ -163,7 +167,7 @@ impl Setup<'_> {
         members
     }
 
-    /// How many consumers each group of a topic has, with those that join later.
+    /// Returns how many consumers each group of a topic has, including those that join later.
     fn group_size(&self, topic: u16) -> u16 {
         if self.has_dead_letters(topic) {
             return 1;
@@ -174,7 +178,7 @@ impl Setup<'_> {
         }
     }
 
-    /// The numbers of the producers in all shards whose messages reach a topic, in rising order.
+    /// Returns the numbers of the producers in all shards whose messages can reach a topic, in rising order.
     fn senders_to(&self, topic: u16) -> Arc<[u16]> {
         let workload = &self.trial.profile.workload;
         let producers_per_shard = workload.all_producers();
@@ -192,12 +196,14 @@ impl Setup<'_> {
         senders.into()
     }
 
-    /// Starts one thread for these consumers, which share its recorder.
+    /// Starts one thread for these consumers, which share its recorder of latencies. Returns the thread, and for each
+    /// consumer the turn that lets it subscribe.
     fn start_thread(&self, members: &[&Member]) -> Result<(ConsumerThread, Vec<Turn>), TrialError> {
         let Member { topic, group, index, .. } = *members[0];
         let mut windows = Windows::new(self.windows.clone());
         let mut slicer = None;
-        // Dead letters count neither for a dashboard nor in the comparison of topics and groups.
+        // The handover feeds the live dashboard, and the slicer serves the comparison of topics and groups. Dead
+        // letters count in neither.
         if !self.has_dead_letters(topic) {
             windows = windows.with_handover(Handover::of_deliveries(&self.trial.counters));
             slicer = Slicer::for_profile(&self.trial.profile, self.windows);
@@ -229,7 +235,8 @@ impl Setup<'_> {
         Ok((ConsumerThread { ledgers, received, recent_p95_ns, recorder, thread }, turns))
     }
 
-    /// The key number of the messages without a key, in a trace that has keys for the others.
+    /// Returns the index of the empty key among the plan's keys. A replayed trace has one if only some of its messages
+    /// have keys. Returns `None` for any other load.
     fn number_of_no_key(&self) -> Option<usize> {
         if !self.trial.profile.workload.has_keys() {
             return None;
@@ -237,7 +244,7 @@ impl Setup<'_> {
         self.plan.keys.iter().position(|key| key.is_empty())
     }
 
-    /// An empty ledger for a consumer.
+    /// Creates an empty ledger, in which a consumer notes the messages that it receives.
     fn ledger(&self, member: &Member, slicer: Option<Slicer>) -> ConsumerLedger {
         let keys = u32::try_from(self.plan.keys.len()).unwrap_or(u32::MAX);
         let producers = self.trial.profile.workload.all_producers().saturating_mul(self.trial.shard.of);
@@ -246,7 +253,7 @@ impl Setup<'_> {
             .with_slicer(slicer)
     }
 
-    /// All that a consumer gets from its trial and its thread.
+    /// Gathers a consumer's parameters, and the state that it shares with its thread and its trial.
     fn spec(&self, member: &Member, ledger: ConsumerLedger, recorder: &SharedRecorder) -> ConsumerSpec {
         let Self { trial, signals, .. } = *self;
         let Member { topic, group, index, .. } = *member;
@@ -262,7 +269,7 @@ impl Setup<'_> {
             clock: clocks.map(|clocks| ConsumerClock::new(clocks, trial.profile.workload.all_producers())),
             paused: signals.paused.subscribe(),
             absent: consumers_at_first(trial) == Consumers::Absent,
-            // Thousands of tasks would wait for one lock of a single token.
+            // Each consumer gets a child token, since thousands of tasks would contend for the lock of a single one.
             stop: signals.stop.child_token(),
             last_received: Arc::clone(&signals.last_received),
             resubscriber: Resubscriber::new(
@@ -274,7 +281,7 @@ impl Setup<'_> {
         }
     }
 
-    /// What the evidence calls a consumer. It counts from 1.
+    /// Returns the consumer's name for reports on single messages. Consumers and groups count from 1 there.
     fn name(&self, member: &Member) -> String {
         let Member { topic, group, index, .. } = *member;
         if self.has_dead_letters(topic) {

@@ -1,5 +1,9 @@
 //! A trial of a queue: starts its threads, has the driver take them through the phases, drains, and collects what
 //! everyone recorded.
+//!
+//! The *drain* is the wait after the load for messages that were acknowledged and have not arrived. A *shard* is one
+//! process of a trial. Several shards follow the orders of a coordinator of the shards, which is not the `Coordinator`
+//! here.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -70,7 +74,8 @@ pub fn run<Q: Queue>(
     run_erased(&super::erase(queues), plan, spec, stop, None, None, events)
 }
 
-/// As [`run`], over queues whose type is erased. With `orders`, it follows the coordinator of a trial with several shards.
+/// Runs a trial as `run` does, over queues whose type is erased. With `orders`, it follows the coordinator of a trial
+/// with several shards. `clocks` converts the times of shards on other machines.
 pub(crate) fn run_erased(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
@@ -122,6 +127,7 @@ impl Coordinator<'_> {
         loop {
             match self.topics[0].storage().await {
                 Ok(Some(storage)) => samples.push((clock::now(), storage)),
+                // The backend never reports its storage, so stop asking.
                 Ok(None) => std::future::pending().await,
                 // A fault may have taken the server away.
                 Err(_) => {}
@@ -141,7 +147,7 @@ impl Coordinator<'_> {
         }
     }
 
-    /// The whole trial: connects the clients, sends the load, drains, and builds the record.
+    /// Runs the whole trial: connects the clients, sends the load, drains, and builds the record.
     async fn run(
         &self,
         mut barrier: Barrier,
@@ -149,7 +155,9 @@ impl Coordinator<'_> {
     ) -> Result<Measurement, TrialError> {
         let Self { topics, plan, spec, stop, .. } = *self;
         let windows = spec.window_clock();
+        // The heartbeat notes when this process did not run, for example because it was throttled.
         let heartbeat = Heartbeat::start(&windows)?;
+        // Only a composite queue, which writes each message to several children, has holdings to watch.
         let holdings = Holdings::watch(topics, spec);
         let pool = WorkerPool::spawn(topics, plan, spec, &windows, self.clocks, stop, events).await?;
         let jobs = pool.signals.jobs.clone();
@@ -163,6 +171,7 @@ impl Coordinator<'_> {
         let phases = QueuePhases::new(&pool, topics, plan, spec, stop);
         let driver = Driver { threads: &phases, plan, spec, windows: &windows, stop };
         let driven = Box::pin(driver.run(&mut barrier, events)).await;
+        // What the phases showed of the backlog and of consumers without a partition.
         let found = phases.finish();
         let drained = self.drain(&pool, &driven, holdings.as_deref(), &mut barrier, events).await;
 
@@ -190,6 +199,7 @@ impl Coordinator<'_> {
             after: usage_after,
         };
         let groups = spec.profile.workload.groups;
+        // A backend's promise of order does not apply to messages without keys.
         let promise = Ledger::promise_to(spec.profile.workload.has_keys(), topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
         let mut measurement = assemble::assemble(collected, plan, spec, groups, &judge, events)?;
@@ -198,7 +208,8 @@ impl Coordinator<'_> {
             measurement.trial.holdings = holdings.count(topics);
         }
         self.describe_clients(&mut measurement, jobs.as_deref(), &errors, events);
-        // A drain that was cut short has not asked, and a consumer may have failed since.
+        // A failed consumer casts doubt on the delivery. Check again here: a drain that was cut short has not checked,
+        // and a consumer may have failed after the drain.
         measurement.trial.doubt = failed_consumers.doubt().or(drained.doubt);
         measurement.trial.queue_gone = drained.gone;
         measurement.ledger.add_to(&mut measurement.trial, promise, groups);
@@ -209,7 +220,8 @@ impl Coordinator<'_> {
         Ok(measurement)
     }
 
-    /// Lets the consumers receive what is outstanding, also after an interruption or a failure.
+    /// Resumes the consumers, and lets them receive what is outstanding. After a stop signal or a failure, or if
+    /// nothing was acknowledged, they get only a brief time.
     async fn drain(
         &self,
         pool: &WorkerPool,
@@ -234,7 +246,8 @@ impl Coordinator<'_> {
         }
 
         let cut_short = self.stop.child_token();
-        // Without an acknowledged message, no wait can verify the trial. A shard does not know those of the others.
+        // If no message was acknowledged, waiting cannot verify anything. A shard that receives the messages of other
+        // shards cannot tell that from its own count.
         let is_nothing_owed = pool.acknowledged() == 0 && !needs_others;
         if has_failed || is_nothing_owed {
             cut_short.cancel();
@@ -248,6 +261,7 @@ impl Coordinator<'_> {
             return drained;
         }
 
+        // The full drain was cut short.
         let brief = BRIEF_DRAIN.min(profile.drain_deadline.0);
         let deadline_passed = if needs_others {
             barrier.linger(brief, self.spec.shard.index == 0 && !has_failed).await;
@@ -259,8 +273,8 @@ impl Coordinator<'_> {
         Drained { deadline_passed, doubt: None, gone: drain.gone() }
     }
 
-    /// Reports this shard's totals until the coordinator of the shards ends the trial. Returns whether the drain deadline has passed;
-    /// `None` if no such order comes, as in a trial without a coordinator.
+    /// Reports this shard's totals until the coordinator of the shards ends the trial. Returns whether the drain
+    /// deadline has passed. Returns `None` if no such order comes, as in a trial without a coordinator.
     async fn until_ordered_to_end(
         &self,
         pool: &WorkerPool,
@@ -277,7 +291,8 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Waits up to the drain deadline for the outstanding messages, and finds out whether consumers saw the end of the queue.
+    /// Waits up to the drain deadline for the outstanding messages, and finds out whether consumers saw the end of the
+    /// queue.
     ///
     /// `deadline_passed_for_all` is present if the coordinator of the shards has done the waiting already.
     async fn drain_fully(
@@ -295,7 +310,8 @@ impl Coordinator<'_> {
             None => !drain.wait(deadline).await,
         };
         let doubt = drain.doubt(has_passed, profile).await;
-        // What a failed consumer has not read says nothing about a child of a composite.
+        // Wait for the slower children of a composite too. Skip that after a consumer has failed, since the copies that
+        // it left unread would look lost.
         if let Some(holdings) = holdings
             && pool.signals.failed.count() == 0
         {
@@ -334,7 +350,7 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Adds what only the clients know: their limits, their jobs and their errors.
+    /// Adds to the record what only the clients know: their limits, their jobs and their errors.
     fn describe_clients(
         &self,
         measurement: &mut Measurement,
@@ -345,6 +361,7 @@ impl Coordinator<'_> {
         let profile = &self.spec.profile;
         let queue = &*self.topics[0];
         let trial = &mut measurement.trial;
+        // An embedded queue runs on our own threads, so it has no client that could be the limit.
         if !self.spec.embedded {
             self.find_client_limits(trial, events);
         }

@@ -10,7 +10,8 @@ use super::Topic;
 use super::jobs::Jobs;
 use crate::profile::{FaultKind, Profile};
 
-/// How many jobs may have used up the server's limit on deliveries; `None` if it has no limit.
+/// Counts the jobs that have used up the server's limit on deliveries, and those that may have. Returns `None` if the
+/// server has no limit.
 pub(super) fn effect(topic: &dyn Topic, jobs: Option<&Jobs>, profile: &Profile) -> Option<DeliveryLimit> {
     let limit = topic.abilities().delivery_limit?;
     let faults = &profile.faults;
@@ -18,13 +19,15 @@ pub(super) fn effect(topic: &dyn Topic, jobs: Option<&Jobs>, profile: &Profile) 
     // Each consumer that is killed or leaves may have cost a message one delivery.
     let killed = faults.iter().filter(|fault| fault.is(FaultKind::KillConsumer)).count();
     let left = jobs.map_or(0, |jobs| jobs.members.iter().filter(|member| member.leaves.is_some()).count());
+    // A job that workers saw this often has reached the limit, if each of those consumers cost it a delivery.
     let seen_by_workers = limit.most.saturating_sub(u32::try_from(killed + left).unwrap_or(u32::MAX));
     let (early_dead_letters, used_up) = match jobs {
         Some(jobs) => (jobs.early_dead_letters(), jobs.unfinished_after(seen_by_workers)),
         None => (0, 0),
     };
 
-    // A fault of a server, or a lost connection, may cost one too. But a server may also lose messages in them, so they only raise a doubt.
+    // A fault of a server, or a lost connection, may cost a delivery too. But a server may also lose messages then, so
+    // these jobs count only as possibly used up.
     let server_faults = faults.iter().filter(|fault| !fault.hits_client()).count();
     let has_reconnected = topic.statistics().reconnects > 0;
     let breaks = u32::try_from(server_faults).unwrap_or(u32::MAX).max(u32::from(has_reconnected));

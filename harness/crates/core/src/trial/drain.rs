@@ -1,4 +1,7 @@
 //! Waits for the messages that are outstanding after the load, and finds out whether consumers saw the queue's end.
+//!
+//! A queue's *depth* is how many messages its server still holds, and a *look* is one query of it. The queue is
+//! *exhausted* once nothing more will arrive from it. Only then can a missing message count as lost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,7 +79,7 @@ impl<'a> Drain<'a> {
         }
     }
 
-    /// What the server answered, if the drain ended because the queue was gone.
+    /// Returns the server's answer if the drain ended because the queue did not exist, and `None` otherwise.
     pub(super) fn gone(&self) -> Option<String> {
         match &self.gone {
             Some(gone) if self.is_exhausted => Some(gone.answer.clone()),
@@ -84,7 +87,7 @@ impl<'a> Drain<'a> {
         }
     }
 
-    /// Waits until nothing more will arrive; false if the deadline passes first.
+    /// Waits until nothing more will arrive. Returns false if the deadline passes first.
     pub(super) async fn wait(&mut self, deadline: Duration) -> bool {
         timeout(deadline, self.until_nothing_comes()).await.is_ok()
     }
@@ -97,6 +100,7 @@ impl<'a> Drain<'a> {
             if arrival.is_complete() && self.is_settled().await {
                 return;
             }
+            // Messages may be missing, but the queue is exhausted.
             if self.poll(arrival).await {
                 return;
             }
@@ -111,7 +115,7 @@ impl<'a> Drain<'a> {
         }
     }
 
-    /// Keeps `emptied` up to date: true while nothing is received and the queue is empty.
+    /// Keeps `emptied` up to date for as long as it is polled: true while the queue is exhausted.
     pub(super) async fn watch(&mut self, emptied: &AtomicBool) -> ! {
         loop {
             emptied.store(self.poll(self.arrival()).await, Ordering::Relaxed);
@@ -119,13 +123,15 @@ impl<'a> Drain<'a> {
         }
     }
 
-    /// Why consumers may not have seen the end of the queue; `None` if they have. Call it while they still receive.
+    /// Returns why the consumers may not have seen the end of the queue, or `None` if they have. It may ask the server
+    /// for up to `LAST_LOOK` more. Call it while the consumers still receive.
     pub(super) async fn doubt(&mut self, deadline_passed: bool, profile: &Profile) -> Option<Doubt> {
         if let Some(doubt) = self.pool.signals.failed.doubt() {
             return Some(doubt);
         }
+        // Only the counts are used, so the origin of time does not matter.
         let totals = self.pool.totals(0);
-        // A server that delivered the last message that was sent has shown that it can be read.
+        // Every message was acknowledged, the counts are reliable and the drain ended in time: no query is needed.
         if !deadline_passed && !self.arrival().counts_uncertain && totals.sent == totals.acknowledged {
             return None;
         }
@@ -146,6 +152,8 @@ impl<'a> Drain<'a> {
                 Ok(Some(0)) | Err(_) => sleep(QUEUE_POLL_INTERVAL).await,
                 Ok(Some(held)) => {
                     let why = format!("the queue still had {held} at the drain_deadline of {deadline}");
+                    // A depth that covers only one of several shards cannot show that the server left messages
+                    // unsettled.
                     let counts_all = profile.shards == 1 || !self.topics[0].abilities().has_depth_per_process;
                     let is_unsettled = deadline_passed && counts_all;
                     return Some(if is_unsettled { Doubt::Unsettled(why) } else { Doubt::Unfinished(why) });
@@ -163,7 +171,10 @@ impl<'a> Drain<'a> {
         None
     }
 
-    /// Whether the server has taken the acknowledgement of every message, as far as it tells. Work can outlast its patience.
+    /// Whether the server has taken the consumers' acknowledgement of every message, or does not tell its depth.
+    ///
+    /// This matters only if a message counts as received before the server hears of it. A job that outlasts the
+    /// server's ack wait is done for us, but the server still holds it.
     async fn is_settled(&self) -> bool {
         if !self.acknowledges_late {
             return true;
@@ -172,7 +183,8 @@ impl<'a> Drain<'a> {
         matches!(held, Ok(None | Some(0)))
     }
 
-    /// Whether deliveries may have gone astray, so that the server holds them until its ack wait ends.
+    /// Whether a fault or a client's error may have lost deliveries on their way. The server would deliver those again
+    /// when its wait for their acknowledgement ends.
     fn may_redeliver(&self, profile: &Profile) -> bool {
         let were_present = profile.phases.iter().any(|phase| phase.consumers != Consumers::Absent);
         let was_disturbed = profile.has_faults() || client_errors(self.topics).count() > 0;
@@ -180,7 +192,7 @@ impl<'a> Drain<'a> {
         (were_present && was_disturbed) || was_consumer_hit
     }
 
-    /// The state of delivery by the counts, and whether those can be trusted.
+    /// Returns how many messages are outstanding by the counts, and whether those counts can be trusted.
     fn arrival(&self) -> Arrival {
         let mut arrival = self.pool.arrival();
         // A message that two consumers received counts twice, and hides one that is missing. Jobs count once.
@@ -193,9 +205,10 @@ impl<'a> Drain<'a> {
         arrival
     }
 
-    /// Whether nothing more will arrive: consumers are idle, and the queue has reported itself empty for long enough.
+    /// Updates and returns whether the queue is exhausted. It asks the servers only if that is worth a look.
     async fn poll(&mut self, arrival: Arrival) -> bool {
         if self.is_worth_a_look(arrival) {
+            // `look` updates `is_exhausted`, also if the query fails.
             let _ = self.look().await;
         } else {
             self.observe(arrival, false);
@@ -210,7 +223,8 @@ impl<'a> Drain<'a> {
         arrival.is_silent() || self.pool.signals.subscription_errors.lock().count() > 0
     }
 
-    /// Asks how many messages the servers hold, and notes whether more can arrive. `Ok(None)` if the backend does not tell.
+    /// Asks how many messages the servers hold, and updates `is_exhausted`. Returns `Ok(None)` if the backend does not
+    /// tell. The error says why the query failed, or that the queue is gone.
     async fn look(&mut self) -> Result<Option<u64>, String> {
         let remaining = depth_of_remaining(self.topics).await;
         let arrival = self.arrival();
@@ -227,12 +241,14 @@ impl<'a> Drain<'a> {
         if let Some(answer) = gone
             && held == Some(0)
         {
-            // Clients fail for as long as their queue is gone, so their errors say nothing here.
+            // A queue is gone, and the others are empty. The wait starts again whenever consumers receive something.
+            // Clients fail for as long as their queue is gone, so their errors do not restart it.
             let since = match gone_before {
                 Some(before) if before.received == received && !arrival.quiet.is_zero() => before.since,
                 _ => Instant::now(),
             };
             self.empty = None;
+            // Only a fault of a server makes this a loss. Without one, somebody else may have deleted the queue.
             self.is_exhausted = self.had_server_fault && since.elapsed() >= RECOVERY;
             self.gone = Some(Gone { answer: answer.clone(), since, received });
             return Err(answer);
@@ -245,12 +261,14 @@ impl<'a> Drain<'a> {
         Ok(held)
     }
 
-    /// Answers for a queue that does not tell its depth. After a fault, it may still deliver messages a second time.
+    /// Whether a queue that does not tell its depth can be taken for empty, because every acknowledged message has
+    /// arrived. Never true with faults, after which the queue may still deliver messages a second time.
     fn is_empty_by_ledgers(&self, arrival: Arrival) -> bool {
         !self.has_faults && arrival.outstanding == 0 && self.pool.has_received_all_acknowledged()
     }
 
-    /// Notes one look at the queue. It is exhausted once it has stayed empty for long enough, with silent consumers and no new error.
+    /// Updates `is_exhausted` from one look at the queue. The queue is exhausted once it has stayed empty for long
+    /// enough, while consumers received nothing and clients had no new error.
     fn observe(&mut self, arrival: Arrival, is_empty: bool) {
         if !is_empty || !arrival.is_silent() {
             self.empty = None;
@@ -268,7 +286,7 @@ impl<'a> Drain<'a> {
     }
 }
 
-/// The depth of all topics together, or why a server did not tell it.
+/// Returns the depth of all topics together. The error says why a server did not tell it, or that a topic is gone.
 pub(super) async fn depth(topics: &[Arc<dyn Topic>]) -> Result<Depth, String> {
     let remaining = depth_of_remaining(topics).await?;
     match remaining.gone {
@@ -277,7 +295,8 @@ pub(super) async fn depth(topics: &[Arc<dyn Topic>]) -> Result<Depth, String> {
     }
 }
 
-/// Asks for the depth of every topic. A topic that is gone is no error here.
+/// Adds up the depths of the topics that exist. For a topic that is gone, it keeps the server's answer instead of
+/// failing. The error says why any other query failed.
 async fn depth_of_remaining(topics: &[Arc<dyn Topic>]) -> Result<Remaining, String> {
     let mut all = Remaining { depth: Depth { ready: Some(0), unacknowledged: Some(0) }, gone: None };
     let asking = stream::iter(topics).map(|topic| timeout(DEPTH_LIMIT, topic.depth()));

@@ -1,7 +1,10 @@
 //! Takes a trial through its phases, for queues, stores and operations alike.
 //!
-//! The sending threads get a whole segment at once, so nothing that happens here can delay a message. The driver follows
-//! the same clock, and marks where each phase ends. It waits for the subject only between two segments.
+//! The sending threads get a whole segment at once, so nothing that happens here can delay a message. The driver
+//! follows the same clock, and marks where each phase ends. It waits for the subject only between two segments.
+//!
+//! A *segment* is a run of phases that follow each other without a pause. A *mark* holds a phase's times and counts. An
+//! *open* phase sends on a schedule; a *closed* one sends whenever fewer messages than its bound are in flight.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -50,8 +53,8 @@ pub(crate) trait Threads {
     /// The trial's current totals; the driver adds the rate.
     fn totals(&self, origin: Nanos) -> Snapshot;
 
-    /// Awaits `load`, and does what else belongs to its phase. If the next phase follows at once, it must return as
-    /// soon as `load` does.
+    /// Awaits `load`, which lasts as long as one phase. An implementation can do more around it, such as pausing
+    /// consumers. If the next phase follows at once, it must return as soon as `load` does.
     async fn during(
         &self,
         _: &PhaseOrder,
@@ -102,10 +105,12 @@ struct SegmentProgress<'o> {
 }
 
 impl<T: Threads> Driver<'_, T> {
-    /// Runs one segment after the other. It ends early after a stop signal, after a sender's error, or if the subject cannot go on.
+    /// Runs one segment after the other, and returns the marks of their phases. It ends early after a stop signal,
+    /// after a sender's error, or if the subject has fallen too far behind or has died.
     pub(crate) async fn run(&self, barrier: &mut Barrier, events: &mut dyn FnMut(Event)) -> Driven {
         let profile = &self.spec.profile;
         let lead_ns = LEAD_NS.max(LEAD_FOR_SENDER_NS * self.threads.senders().len() as u64);
+        // With several shards, their coordinator sets the start. A single shard gets `None`, and starts by itself.
         let ordered_start = barrier.begin(0, || self.threads.totals(clock::now()), self.stop, events).await;
         let usage_before = OwnUsage::now().with_network();
         let origin = ordered_start.unwrap_or_else(|| clock::now() + lead_ns);
@@ -116,12 +121,14 @@ impl<T: Threads> Driver<'_, T> {
         let mut behind = BehindWatch::new(profile);
         for phases in profile.segments() {
             let mut start = origin;
+            // Every segment but the first waits for the one before it.
             if let Some(last_mark) = driven.marks.last() {
                 // With several shards, only their coordinator knows what is outstanding.
                 if !barrier.is_coordinated() {
                     let last_phase = &profile.phases[phases.start - 1];
                     let late_ns = self.catch_up(last_phase, last_mark).await;
                     let acknowledged = self.threads.totals(origin).acknowledged;
+                    // Give up if the subject is too late with its phases, or acknowledged nothing in the last segment.
                     if behind.ends_trial(last_phase, late_ns) || behind.has_died(last_phase, acknowledged) {
                         break;
                     }
@@ -141,8 +148,8 @@ impl<T: Threads> Driver<'_, T> {
         driven
     }
 
-    /// Lets the consumers receive what `phase` has left. Returns how long after its planned end they were done; `None` if they were not
-    /// within [`CATCH_UP_MAX`], or before a stop signal.
+    /// Waits for the consumers to receive the messages that `phase` left outstanding. Returns how long after the
+    /// phase's planned end they were done. Returns `None` if `CATCH_UP_MAX` passes or a stop signal comes first.
     async fn catch_up(&self, phase: &Phase, mark: &PhaseMark) -> Option<Nanos> {
         let receiving = async {
             if phase.consumers == Consumers::Running {
@@ -199,11 +206,13 @@ impl<T: Threads> Driver<'_, T> {
         tokio::select! {
             (result, ()) = async { tokio::join!(sending, marking) } => result,
             never = self.report_progress(&progress, &emit) => never,
+            // If the load was extended to outlast the faults, this halts it once they are over.
             never = segment.end_extension() => never,
         }
     }
 
-    /// Follows the phases of a segment by the clock, and adds the mark of each to `marks`. The last one lasts until `all_sent`.
+    /// Follows the phases of a segment by the clock, and adds the mark of each to `marks`. The last phase lasts until
+    /// `all_sent` is cancelled, which signals that the sending threads are done.
     async fn mark_phases<'o>(
         &self,
         segment: &'o SegmentOrder,
@@ -229,7 +238,8 @@ impl<T: Threads> Driver<'_, T> {
         self.count_offered(progress);
     }
 
-    /// Marks one phase. `until_end` waits for its end, and tells whether the next one follows at once.
+    /// Announces one phase, waits for its end, and returns its times, counts and CPU use. `until_end` does the waiting,
+    /// and yields whether the next phase follows at once.
     async fn mark_phase(
         &self,
         order: &PhaseOrder,
@@ -245,6 +255,7 @@ impl<T: Threads> Driver<'_, T> {
         let load = async {
             let usage_before = OwnUsage::now();
             let thread_times = ThreadTimes::at_start_of_phase(self.spec, index);
+            // Where the system does not show a client library's threads, their CPU time has to be inferred.
             let hidden_threads = HiddenThreads::in_trial(self.spec);
             let is_followed = until_end.await;
             let mark = PhaseMark {
@@ -261,7 +272,8 @@ impl<T: Threads> Driver<'_, T> {
         self.threads.during(order, load, emit).await.mark
     }
 
-    /// Waits until all sending threads are done with a segment. The error of one halts the others.
+    /// Waits until all sending threads have replied that they are done with a segment. If one fails or is overdue,
+    /// halts the others and returns the error.
     async fn until_answered(
         &self,
         segment: &SegmentOrder,
@@ -292,8 +304,10 @@ impl<T: Threads> Driver<'_, T> {
         }
     }
 
-    /// An open phase offers what is due, also if the subject holds the senders up. A closed phase is a segment of its own, and offers
-    /// what that segment has `sent`.
+    /// Returns how many messages a phase has offered so far.
+    ///
+    /// An open phase offers all that is due, even if the subject holds the senders up. A closed phase is a segment of
+    /// its own, and offers what that segment has `sent`.
     fn offered(&self, order: &PhaseOrder, sent: u64) -> u64 {
         let until = clock::now().min(order.halt.triggered_at());
         let Some(schedule) = &self.plan.phases[usize::from(order.index)].schedule else { return sent };
@@ -301,7 +315,7 @@ impl<T: Threads> Driver<'_, T> {
             return schedule.slots_within(schedule.span());
         }
         let elapsed = Duration::from_nanos(until.saturating_sub(order.start));
-        // After a stop, the record may leave out the last slots.
+        // Stay a little behind: after a stop, the record leaves out the last slots, and this count must not exceed it.
         schedule.slots_within(elapsed.saturating_sub(STOP_MARGIN))
     }
 

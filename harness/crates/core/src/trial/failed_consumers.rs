@@ -1,7 +1,7 @@
 //! The consumers whose subscription has failed for good.
 //!
-//! Such a consumer does not fail its trial, because the producers' figures and its own receipts stay true. But nobody knows
-//! what the queue still holds for it, so the trial's delivery is not verified.
+//! Such a consumer does not fail its trial, because the producers' figures and its own receipts stay true. But nobody
+//! knows what the queue still holds for it, so the trial's delivery is not verified.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use super::TrialError;
 pub(super) struct FailedConsumers(Arc<Mutex<Vec<String>>>);
 
 impl FailedConsumers {
-    /// Notes the error that ends a consumer. Returns an error that is ours and not the queue's, since that fails the trial.
+    /// Notes an error of the queue that ends a consumer, and returns `Ok`. Any other error is the harness's own, and is
+    /// returned so that it fails the trial.
     pub(super) fn note(&self, error: TrialError) -> Result<(), TrialError> {
         if !matches!(error, TrialError::Queue(_) | TrialError::Subscribe { .. }) {
             return Err(error);
@@ -28,7 +29,8 @@ impl FailedConsumers {
         self.0.lock().len()
     }
 
-    /// Quotes the first error, which may have caused the others.
+    /// Returns why delivery cannot be verified, or `None` if no consumer has failed. It quotes the first error, which
+    /// may have caused the others.
     pub(super) fn doubt(&self) -> Option<Doubt> {
         self.0.lock().first().cloned().map(Doubt::Unreadable)
     }

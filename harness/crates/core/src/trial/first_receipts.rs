@@ -1,7 +1,9 @@
 //! Tells the first receipt of a message within a consumer group, whichever consumer gets it.
 //!
-//! A consumer's ledger knows only its own receipts. Without this, a message that reaches two consumers would count twice
-//! in rates and latencies. The verdict on duplicates comes from the ledgers, and does not depend on it.
+//! A consumer's ledger knows only its own receipts. Without this, a message that reaches two consumers would count
+//! twice in rates and latencies. The verdict on duplicates comes from the ledgers, and does not depend on it.
+//!
+//! Each producer has a ring of pages with one bit for each sequence number. A *round* is one pass through that ring.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -29,7 +31,8 @@ pub(super) struct FirstReceipts {
 }
 
 impl FirstReceipts {
-    /// `streams` counts the pairs of producer and group in the whole trial.
+    /// Creates an empty set for the producers in `senders`. `streams` counts the pairs of producer and group in the
+    /// whole trial: the more there are, the fewer pages each gets.
     pub(super) fn new(senders: Arc<[u16]>, streams: usize) -> Self {
         let pages = (PAGES_MAX * STREAMS_WITH_ALL_PAGES / streams.max(1)).clamp(PAGES_MIN, PAGES_MAX);
         Self {
@@ -39,7 +42,8 @@ impl FirstReceipts {
         }
     }
 
-    /// Notes a receipt, and returns whether no consumer had the message before.
+    /// Notes a receipt, and returns whether no consumer of the group had the message before. Also returns true if it
+    /// cannot tell, because the producer is unknown or the message too old.
     #[inline]
     pub(super) fn note(&self, producer: u16, sequence: u64) -> bool {
         let Ok(sender) = self.senders.binary_search(&producer) else { return true };
@@ -55,6 +59,7 @@ impl FirstReceipts {
         let bit = 1 << (sequence % MESSAGES_PER_WORD);
 
         match word.fetch_update(Relaxed, Relaxed, |before| with_bit(before, round, bit)) {
+            // The message is new if the word held an earlier round, or if its bit was clear.
             Ok(before) => round_of(before) < round || before & bit == 0,
             // The message is too old to be known.
             Err(_) => true,
@@ -62,13 +67,14 @@ impl FirstReceipts {
     }
 }
 
-/// The round of the ring that a word's bits are from.
+/// Returns the round of the ring that a word's bits are from. The word's upper half holds it.
 #[inline]
 fn round_of(word: u64) -> u64 {
     word >> MESSAGES_PER_WORD
 }
 
-/// `word` with the `bit` of a message of this `round`. A word of an earlier round starts afresh; `None` for one of a later round.
+/// Returns `word` with `bit` set for a message of `round`. The bits of an earlier round are cleared first. Returns
+/// `None` if the word already holds a later round.
 #[inline]
 fn with_bit(word: u64, round: u64, bit: u64) -> Option<u64> {
     match round_of(word).cmp(&round) {

@@ -2,6 +2,8 @@
 //!
 //! Consumers get each message once, so the ledger cannot see that one copy is missing. Here every copy counts. A child
 //! holds a message if it has delivered it.
+//!
+//! A *composite* is a queue that writes each message to several other queues, its *children*, and merges their copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,28 +107,32 @@ impl CopyWatcher for Holdings {
 }
 
 impl Holdings {
-    /// Begins to watch the queues; `None` unless they are composites. Call it before they have clients.
+    /// Begins to watch which copies the children acknowledge and deliver. Returns `None` unless the queues are
+    /// composites. Call it before they have clients.
     pub(super) fn watch(topics: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<Arc<Self>> {
         let names = topics.first()?.composite()?.children();
         let children = names.map(|name| Child { name: name.to_owned(), ..Child::default() }).collect();
         let holdings = Arc::new(Self { trial_id: trial.trial_id, children });
         for composite in topics.iter().filter_map(|topic| topic.composite()) {
-            // A trial numbers its messages, so it need not pay for marks.
+            // A trial's message ids are unique, so the composite need not add marks of its own to match the copies.
             composite.expect_unique_ids();
             composite.watch_copies(Arc::clone(&holdings) as _);
         }
         Some(holdings)
     }
 
-    /// Waits until each child has delivered what it holds. The drain has only waited for the faster copy. `left` is
-    /// what remains of the drain deadline.
+    /// Waits until each child has delivered what it holds. The trial's own drain has waited only for the first copy of
+    /// each message. `left` is what remains of the drain deadline, but the children get at least `LEAST_WAIT`.
     pub(super) async fn drain(&self, topics: &[Arc<dyn Topic>], left: Duration) {
         let children = (0..self.children.len()).map(|child| self.drain_child(topics, child));
         // A child that is late stays marked as not exhausted.
         let _ = timeout(left.max(LEAST_WAIT), join_all(children)).await;
     }
 
-    /// Waits until nothing more will come from a child: it has everything, or is silent and owes nothing, or has long been empty.
+    /// Waits until nothing more will come from a child, and marks it as exhausted.
+    ///
+    /// That is so if it has delivered every known message, or has delivered all that it acknowledged and fallen silent,
+    /// or has been silent and empty for as long as a recovery may take.
     async fn drain_child(&self, topics: &[Arc<dyn Topic>], index: usize) {
         let child = &self.children[index];
         let mut delivered = child.delivered.lock().count();
@@ -161,7 +167,7 @@ impl Holdings {
         all.count_without(&self.children[index].delivered.lock()) == 0
     }
 
-    /// All that any child but the one at `index` has delivered.
+    /// Returns the messages that the children other than the one at `index` have delivered.
     fn delivered_by_others(&self, index: usize) -> Messages {
         let mut all = Messages::default();
         for (other, child) in self.children.iter().enumerate() {
@@ -172,14 +178,14 @@ impl Holdings {
         all
     }
 
-    /// The counts of each child. Empty if no child has a message with an id of this trial.
+    /// Returns the counts of each child, or an empty list if no child has seen a message with an id of this trial.
     pub(super) fn count(&self, topics: &[Arc<dyn Topic>]) -> Vec<Holding> {
         let all: Vec<Holding> =
             (0..self.children.len()).map(|index| self.count_child(topics, index)).collect();
         if all.iter().all(|child| child.holds + child.missing == 0) { Vec::new() } else { all }
     }
 
-    /// What the child at `index` holds, lacks and has refused, over all topics.
+    /// Counts the messages that the child at `index` holds, lacks and has refused, over all topics.
     fn count_child(&self, topics: &[Arc<dyn Topic>], index: usize) -> Holding {
         let child = &self.children[index];
         let of_others = self.delivered_by_others(index);
@@ -197,6 +203,7 @@ impl Holdings {
             alone: delivered.count_without(&of_others),
             missing,
             is_read_to_end: *child.is_exhausted.lock(),
+            // `witness::add_findings` fills this in, if the trial has a control queue.
             lost_of_witness: 0,
             forgotten: child.forgotten.load(Relaxed),
         }

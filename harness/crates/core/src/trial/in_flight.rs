@@ -73,20 +73,21 @@ impl InFlight {
         self.bound.store(bound, Ordering::Release);
     }
 
-    /// The number of taken slots at or below which a waiting producer is woken.
+    /// Returns the number of taken slots at or below which a waiting producer is woken.
     fn wake_below(&self) -> usize {
         let bound = self.bound.load(Ordering::Acquire);
         (bound - (bound / 16).max(1)) as usize
     }
 
-    /// The cell of the ring at a position, which only ever grows.
+    /// Returns the cell of the ring of free slots at `position`. Positions only grow, so the mask wraps them around.
     fn ring(&self, position: usize) -> &AtomicU32 {
         &self.free[position & (self.free.len() - 1)]
     }
 
-    /// Fills `into` with as many slots as the bound allows, and returns their number.
+    /// Takes as many free slots as the bound allows and `into` can hold, and writes them to its front. Returns their
+    /// number, which is 0 at the bound.
     pub(super) fn try_take_many(&self, into: &mut [u32]) -> usize {
-        // The table is made for the phase with the highest bound. In others, so many slots must stay free.
+        // The table is sized for the phase with the highest bound. In other phases, the surplus slots must stay free.
         let reserved = self.slots.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
         let mut head = self.head.load(Ordering::Acquire);
         loop {
@@ -98,7 +99,7 @@ impl InFlight {
             for (offset, slot) in into[..count].iter_mut().enumerate() {
                 *slot = self.ring(head.wrapping_add(offset)).load(Ordering::Relaxed);
             }
-            // Simulated users take slots from several threads.
+            // Simulated users take slots from several threads, so another thread may have moved `head`. Then try again.
             match self.head.compare_exchange(
                 head,
                 head.wrapping_add(count),
@@ -140,7 +141,7 @@ impl InFlight {
         entry.phase.store(u32::from(message.phase), Ordering::Release);
     }
 
-    /// What a slot holds.
+    /// Returns the data of the message in a taken slot.
     pub(super) fn read(&self, slot: u32) -> Sent {
         let entry = &self.slots[slot as usize];
         let phase = entry.phase.load(Ordering::Acquire);
@@ -165,7 +166,7 @@ impl InFlight {
             self.ring(tail).store(slot, Ordering::Relaxed);
             tail = tail.wrapping_add(1);
         }
-        // An old `head` can only make the number too small, which costs a needless wake-up and loses none.
+        // A stale `head` can only make `taken` too small, which costs a needless wake-up and loses none.
         let free = tail.wrapping_sub(self.head.load(Ordering::Acquire));
         self.tail.store(tail, Ordering::Release);
         drop(freeing);
@@ -175,7 +176,7 @@ impl InFlight {
         }
     }
 
-    /// How many are taken.
+    /// Returns how many slots are taken.
     fn taken(&self) -> usize {
         let head = self.head.load(Ordering::Acquire);
         let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
@@ -196,7 +197,8 @@ impl<'a> SpareSlots<'a> {
         Self { table, slots: [0; SPARE_MAX], count: 0 }
     }
 
-    /// Takes a spare slot, and fetches more from the table if there is none. `None` at the bound.
+    /// Takes a spare slot, and fetches more from the table if there is none. Returns `None` if the bound on messages in
+    /// flight is reached.
     #[inline]
     pub(super) fn try_take(&mut self) -> Option<u32> {
         if self.count == 0 {
@@ -209,7 +211,8 @@ impl<'a> SpareSlots<'a> {
         Some(self.slots[self.count])
     }
 
-    /// Keeps the slot of the last message for the next one, if its outcome was known at once.
+    /// Puts a slot back among the spares. `unused` is the slot of the last message if its outcome was known at once,
+    /// and `None` if that message is still in flight.
     #[inline]
     pub(super) fn keep(&mut self, unused: Option<u32>) {
         if let Some(slot) = unused {

@@ -1,9 +1,9 @@
 //! Consumers that work on their messages, for a profile with `[consumer]`.
 //!
 //! A consumer is one task, and each of its busy workers is an entry in a map of deadlines. A retry may reach another
-//! consumer, so all share one [`Tally`]. A message enters the ledger only when it is done, or when it was read back from
-//! the dead-letter queue. So a retry or a dead letter that the server drops is lost. Several shards have a tally each, so
-//! their jobs must not fail.
+//! consumer, so all share one [`Tally`]. A message enters the ledger only when it is done, or when it was read back
+//! from the dead-letter queue. So a retry or a dead letter that the server drops is lost. Several shards have a tally
+//! each, so their jobs must not fail.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -61,7 +61,11 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// `None` for a profile without `[consumer]`. Call it before the queues have clients.
+    /// Sets the queues up for jobs, and creates the state that the consumers share. Call it before the queues have
+    /// clients.
+    ///
+    /// Returns `None` if there are no jobs: the profile has no `[consumer]`, and no user's program receives. Fails if
+    /// the jobs cannot run in several shards, or if the queue cannot delay messages as asked.
     pub(super) fn prepare(
         queues: &[Arc<dyn Topic>],
         plan: &Plan,
@@ -81,7 +85,8 @@ impl Jobs {
             return Err(QueueError::Setting { backend: queues[0].backend(), setting: "shards", reason });
         }
         let (topics, dead_letters) = queues.split_at(profile.workload.topics.into());
-        // After a fault, RabbitMQ may hold a dead letter for minutes where no depth shows it. It would count as lost.
+        // With faults, our consumers publish the dead letters themselves. After a fault, RabbitMQ may hold one for
+        // minutes where no depth shows it, and it would count as lost.
         let server_moves_dead_letters =
             !profile.has_faults() && let_server_move_dead_letters(topics, dead_letters.first());
         for topic in topics {
@@ -131,31 +136,33 @@ impl Jobs {
         tally.end_phase(phase, clock::now());
     }
 
-    /// Whether a message can wait in one consumer although another could take it. With partitions that is the queue's own rule,
-    /// and no prefetch changes it.
+    /// Whether a prefetched message can wait in one consumer although another is free to take it. False with
+    /// partitions: they tie a message to its consumer, whatever the prefetch.
     fn can_hold_back(&self, topic: &dyn Topic) -> bool {
         self.members.len() > 1
             && self.settings.prefetch() > self.settings.concurrency
             && topic.assignments().is_empty()
     }
 
-    /// `None` between two phases, and after the last.
+    /// Returns the index of the phase under way, or `None` if no phase is.
     fn current_phase(&self) -> Option<usize> {
         let ended = self.phases_ended.load(Relaxed);
         if ended < self.phases_begun.load(Relaxed) { Some(ended) } else { None }
     }
 
-    /// Whether a message of this phase gets no work any more. A second of a closed phase can leave minutes of it.
+    /// Whether messages of `phase` are *cleared*: finished without their work. That holds once a closed phase has
+    /// ended, because one second of it can leave minutes of work.
     fn clears(&self, phase: usize) -> bool {
         phase < self.phases_ended.load(Relaxed) && self.is_closed[phase]
     }
 
-    /// Whether the load is over, and all that it left is cleared.
+    /// Whether the trial's last phase was a closed one and has ended, so that its remaining messages get no work.
     fn only_clears(&self) -> bool {
         self.clears(self.is_closed.len() - 1)
     }
 
-    /// Returns when the dead-letter queue has the message. The end of the trial bounds the attempts.
+    /// Publishes a message to the dead-letter queue, and tries again until that succeeds. Only the end of the trial
+    /// stops the attempts.
     async fn dead_letter(&self, message: &Message) {
         let sink = self.dead_letters.get().expect("consumers that fail have a dead-letter queue");
         while !sink.publish(message.clone()).await {
@@ -178,11 +185,13 @@ impl Jobs {
         Ok(())
     }
 
-    /// Counts what the reader of the dead-letter queue received. Dead letters have no order and no time until done.
+    /// Moves what the reader of the dead-letter queue received into each phase's figures of dead letters. Dead letters
+    /// then count neither as reordered nor in the end-to-end latency.
     pub(super) fn count_dead_letters(&self, consumers: &mut [ConsumerResult]) {
         if !self.settings.fails() {
             return;
         }
+        // The last thread is the one that reads the dead letters.
         let Some(reader) = consumers.last_mut() else { return };
         for ledger in &mut reader.ledgers {
             ledger.forget_order();
@@ -194,12 +203,12 @@ impl Jobs {
         }
     }
 
-    /// The jobs that the delivery limit made dead letters.
+    /// Returns how many jobs became dead letters through the server's delivery limit, although they had attempts left.
     pub(super) fn early_dead_letters(&self) -> u64 {
         self.tally.lock().early_dead_letters
     }
 
-    /// The jobs that wait for a retry after at least so many `deliveries`.
+    /// Returns how many jobs still wait for a retry after at least this number of `deliveries`.
     pub(super) fn unfinished_after(&self, deliveries: u32) -> u64 {
         self.tally.lock().unfinished_after(deliveries)
     }
@@ -211,7 +220,8 @@ impl Jobs {
         {
             let period = *start..*start + Duration::try_from_secs_f64(phase.length_s()).unwrap_or_default();
             let figures = self.figures(counted, &period, tally.shards);
-            // The fastest publish stands for the round trip.
+            // Time in the prefetch buffer is our own doing only if the workers could keep up without a prefetch. The
+            // fastest publish stands for the round trip.
             if !held::needs_prefetch(&figures, phase.service_us.min / 1e6) {
                 phase.own_waits.prefetch_us = counted.prefetch_waits_us();
             }
@@ -220,14 +230,17 @@ impl Jobs {
         trial.consumer_periods = tally.periods();
     }
 
-    /// The figures of one phase: what was `counted` in its `period` of the plan, and the settings and limits that explain it.
+    /// Builds the consumers' figures of one phase from what was `counted` in its `period` of the plan, and adds the
+    /// settings and limits that explain them.
     fn figures(&self, counted: &PhaseTally, period: &Range<Duration>, shards: u16) -> ConsumerFigures {
         let mut figures = counted.figures();
         figures.busy = self.busy_shares(counted, period);
+        // Percentiles cannot be merged, so each shard also passes on the counts behind them.
         if shards > 1 {
             figures.waiting_counts = counted.waiting_counts();
         }
         figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
+        // The profile does not say how long a user's handler works, so add its measured mean.
         if self.handler.is_some() {
             figures.least_time_s += figures.work_s / (figures.deliveries - figures.cleared).max(1) as f64;
         }
@@ -253,7 +266,8 @@ impl Jobs {
         figures
     }
 
-    /// For each consumer, the share of its workers' time in `period` in which they were busy; `None` if it was away all that time.
+    /// Returns, for each consumer, the share of its workers' time in `period` in which they were busy. A consumer that
+    /// was away for the whole period has `None`.
     fn busy_shares(&self, counted: &PhaseTally, period: &Range<Duration>) -> Vec<Option<f64>> {
         let mut shares = Vec::new();
         // Every group of every topic has the same members.
@@ -265,7 +279,7 @@ impl Jobs {
     }
 }
 
-/// What keeps these jobs from running in several shards, if anything does.
+/// Returns why these jobs cannot run in several shards, as words for an error message, or `None` if they can.
 fn why_one_shard(settings: &Consumer, trial: &TrialConfig) -> Option<&'static str> {
     if let Some(reason) = settings.needs_one_shard() {
         return Some(reason);
@@ -280,7 +294,10 @@ fn let_server_move_dead_letters(topics: &[Arc<dyn Topic>], dead_letters: Option<
     topics.iter().all(|topic| topic.send_dead_letters_to(address))
 }
 
-/// `wait` in seconds, if a few messages waited so long. If many did, a backlog explains it as well.
+/// Returns `wait` in seconds if messages seem to have been stranded, and `None` otherwise.
+///
+/// `wait` is how long the server holds messages that were on their way to a consumer that left. It is to blame if the
+/// slowest message waited that long and the median far less. If many waited, a backlog explains it as well.
 fn stranded_s(wait: Duration, waiting_us: &Latency) -> Option<f64> {
     let wait_s = wait.as_secs_f64();
     let wait_us = wait_s * 1e6;

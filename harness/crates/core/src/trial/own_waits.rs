@@ -3,21 +3,23 @@
 use queuebench_model::{PacingFacts, Phase};
 use queuebench_queue::Abilities;
 
-/// The part of the schedule lag that the slack explains.
+/// Returns how much of the p95 schedule lag the pacer caused on purpose. At a high rate, it holds messages back for up
+/// to its *slack* to send them in groups. At a lower rate it does not, and the result is 0.
 pub(super) fn for_pacer_us(phase: &Phase, pacing: PacingFacts) -> f64 {
     // The offered rate is a count over a time, and so may lie a little above the planned one.
     let is_grouped = phase.offered_per_s.is_some_and(|per_s| per_s > 1.01 * pacing.waits_above_per_s());
     if is_grouped { phase.schedule_lag_us.p95.min(pacing.slack().as_secs_f64() * 1e6) } else { 0.0 }
 }
 
-/// The part of the linger that can be in the p95 of a phase with so many `publishers`.
+/// Returns how much of a phase's p95 service time may be the client's *linger*, its wait for a batch to fill. Some
+/// clients linger only while a publisher has many messages in flight; the result is 0 if it had fewer.
 pub(super) fn for_batch_us(phase: &Phase, client: &Abilities, publishers: u32) -> f64 {
     let service = &phase.service_us;
     let linger_us = client.linger.as_secs_f64() * 1e6;
     if client.lingers_from_in_flight == 0 {
         return linger_us.min(service.p95);
     }
-    // By Little's law, a publisher had so many in flight while the slower messages were.
+    // Little's law gives the messages that one publisher had in flight, here at the p95 of the service time.
     let in_flight = phase.achieved_per_s / f64::from(publishers.max(1)) * service.p95 / 1e6;
     let lingers = in_flight >= client.lingers_from_in_flight as f64;
     if lingers { linger_us.min(service.p95 - service.min) } else { 0.0 }

@@ -1,12 +1,14 @@
 //! Releases the slots of an open phase when they are due, for queues and stores alike.
 //!
-//! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out.
-//! A wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
-//! form a *group*, which goes out when the last of them is due. No slot goes out early, and each keeps its own due time.
-//! Only a store's probe may take the next slot before its time, and is then due at once.
+//! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out. A
+//! wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
+//! form a *group*, which goes out when the last of them is due. No slot goes out early, and each keeps its own due
+//! time. Only a store's probe may take the next slot before its time, and is then due at once.
 //!
-//! Each pacer takes its next group long before that is due. So the senders take turns, and one that its server holds up leaves
-//! its turns to the others.
+//! Each pacer takes its next group long before that is due. So the senders take turns, and one that its server holds up
+//! leaves its turns to the others.
+//!
+//! A *slot* is one message's place in the phase's schedule: a number with a due time.
 
 use std::io;
 use std::ops::Range;
@@ -43,7 +45,7 @@ pub(crate) struct Slack {
 }
 
 impl Slack {
-    /// The rule of a profile with this `pacing`, for so many `senders`.
+    /// Derives the rule for groups from a profile's `pacing`. With many `senders`, the groups get smaller.
     pub(super) fn new(pacing: PacingFacts, senders: u16) -> Self {
         let spacing = Duration::try_from_secs_f64(pacing.waits_above_per_s().recip()).unwrap_or_default();
         let group_max = GROUP_MAX as u64 * SENDERS_WITH_FULL_GROUPS / u64::from(senders.max(1));
@@ -92,12 +94,12 @@ impl<'a> Pacer<'a> {
         })
     }
 
-    /// The pacer of one of so many producers.
+    /// Tells the pacer how many producers there are. With more than `THREADS_MIN`, it rests before it takes each group.
     pub(super) fn among(self, producers: u16) -> Self {
         Self { rests: usize::from(producers) > THREADS_MIN, ..self }
     }
 
-    /// Sleeps for a random time, so that some other pacers take their groups first.
+    /// Sleeps for a random time, so that the pacers take their groups in a changing order.
     ///
     /// In a fixed order, a server that stalls once a second would always hit the same topics.
     async fn rest(&self) {
@@ -105,15 +107,18 @@ impl<'a> Pacer<'a> {
         if next >= self.schedule.slots() {
             return;
         }
-        // It is back long before a slot is due that nobody has taken.
+        // Rest for at most a quarter of the time until the next free slot is due, so that no slot becomes late.
         let longest_ns = (self.due(next).saturating_sub(clock::now()) / 4).min(REST_NS.end);
         if longest_ns > REST_NS.start {
+            // `mix` is a hash, which serves as the random number.
             tokio::time::sleep(Duration::from_nanos(mix(self.group.end, next) % longest_ns)).await;
         }
     }
 
-    /// Waits for the next slot. Returns `None` after the last one, after a halt, and when the phase gives up. The
-    /// remaining slots then stay unsent, which the phase reports. Cancel safe.
+    /// Waits until the next slot may go out, and returns it. Cancel safe.
+    ///
+    /// Returns `None` after the last slot, after a halt, and when a late phase runs out of time. The remaining slots
+    /// then stay unsent, which the phase reports.
     pub(crate) async fn next(&mut self) -> io::Result<Option<DueSlot>> {
         let order = self.order;
         if self.rests && self.group.is_empty() {
@@ -127,6 +132,7 @@ impl<'a> Pacer<'a> {
             now = self.timer.until(self.release, || order.halt.is_triggered()).await?;
             self.sending_since = now;
         }
+        // A pacer that is behind never sleeps, so it must yield for its client to write and read.
         if now - self.sending_since > SENDING_MAX_NS {
             tokio::task::yield_now().await;
             now = clock::now();
@@ -135,7 +141,8 @@ impl<'a> Pacer<'a> {
         Ok(self.take_slot(now))
     }
 
-    /// The next slot, if [`next`](Self::next) would return it at `now` without a wait. `now` must not lie in the future.
+    /// Returns the next slot if it may go out at `now` without a wait. `None` means that the caller must await `next`,
+    /// which may rest, sleep, yield or find the phase over. `now` must not lie in the future.
     #[inline]
     pub(crate) fn next_at_once(&mut self, now: Nanos) -> Option<DueSlot> {
         if self.rests && self.group.is_empty() {
@@ -160,7 +167,7 @@ impl<'a> Pacer<'a> {
         true
     }
 
-    /// The next slot of the current group; `None` once the phase is over.
+    /// Takes the next slot out of the current group. Returns `None` once the phase is over.
     #[inline]
     fn take_slot(&mut self, now: Nanos) -> Option<DueSlot> {
         if self.order.is_over(now) {
@@ -169,7 +176,8 @@ impl<'a> Pacer<'a> {
         self.group.next().map(|number| DueSlot { number, due: self.due(number) })
     }
 
-    /// Takes the slot that [`next`](Self::next) was waiting for, if `is_wanted` accepts its number and its phase has begun.
+    /// Takes the slot that `next` was waiting for, before its time, and makes it due now. Returns `None` if the phase
+    /// is not running, if no slot is waiting, or if `is_wanted` rejects the slot's number.
     pub(crate) fn take_early(&mut self, is_wanted: impl FnOnce(u64) -> bool) -> Option<DueSlot> {
         let now = clock::now();
         let is_running = (self.order.start..self.order.end).contains(&now) && !self.order.halt.is_triggered();
@@ -179,7 +187,8 @@ impl<'a> Pacer<'a> {
         self.group.next().map(|number| DueSlot { number, due: self.due(number).min(now) })
     }
 
-    /// Claims the next slots that no other pacer has, by moving the shared counter past them.
+    /// Claims the next group of slots, by moving the counter that all pacers share past them. Returns `None` if all
+    /// slots of the phase are taken.
     fn take_group(&self) -> Option<Range<u64>> {
         let mut first = self.order.next_slot.load(Ordering::Relaxed);
         while first < self.schedule.slots() {
@@ -198,13 +207,16 @@ impl<'a> Pacer<'a> {
     }
 }
 
-/// The slot after the group that begins with `first`. At a low rate, each slot is a group of its own.
+/// Returns the exclusive end of the group that begins with the slot `first`.
+///
+/// At a low rate, each slot is a group of its own. At a high rate, the group has the slots that are due within
+/// `slack.wait_ns` of the first, up to `slack.group_max`.
 fn group_end(schedule: &Schedule, first: u64, slack: Slack) -> u64 {
     let first_due = schedule.due_ns(first);
 
     let slots_ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
     let span_ahead_ns = schedule.due_ns(first + slots_ahead).saturating_sub(first_due);
-    // Due times are rounded, which must not lift a rate that is just at the bound above it.
+    // Due times are rounded. The extra nanosecond keeps a rate exactly at the threshold from counting as high.
     let is_rate_high = span_ahead_ns + 1 < slots_ahead.saturating_mul(slack.spacing_ns);
     if !is_rate_high {
         return first + 1;

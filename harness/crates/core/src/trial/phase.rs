@@ -1,4 +1,7 @@
 //! What a sending thread is told to do, for any kind of worker: the phases of one segment, each with its times.
+//!
+//! A *segment* is a run of phases that follow each other without a pause. An *extension* is a last phase that is added
+//! to keep the load going until the faults are over. A *halt* ends the load early.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +61,8 @@ pub(crate) struct PhaseOrder {
 }
 
 impl SegmentOrder {
-    /// The phases at `indices`, from `start` on, shared by so many `senders`.
+    /// Creates the order for the phases at `indices`, the first of which begins at `start`. `senders` is the number of
+    /// senders that share the load.
     pub(super) fn new(
         indices: Range<usize>,
         start: Nanos,
@@ -69,6 +73,7 @@ impl SegmentOrder {
     ) -> Self {
         let profile = &spec.profile;
         let duration = profile.phases[indices.clone()].iter().map(|phase| phase.duration.0).sum();
+        // All phases share one latest end, which gives a late schedule some time to catch up.
         let end = plan.phases[indices.start].end_ns(start, duration);
         let has_last_phase = indices.end == plan.phases.len();
         let load_end = if has_last_phase { Some(spec.load_end.clone()) } else { None };
@@ -92,7 +97,8 @@ impl SegmentOrder {
         Self { phases, load_end, skips_last: OnceLock::new() }
     }
 
-    /// The phases to run. Ask for each when it is its turn, since a halt or the end of the faults leaves out the rest.
+    /// Yields the phases to run. Take each only when its turn has come, since a halt or the end of the faults may leave
+    /// out the later ones.
     pub(crate) fn phases(&self) -> impl Iterator<Item = &PhaseOrder> {
         let first = &self.phases[0];
         self.phases.iter().take_while(move |phase| {
@@ -114,17 +120,19 @@ impl SegmentOrder {
         self.phases.last().expect("a segment has a phase")
     }
 
-    /// The highest bound on one thread's messages in flight.
+    /// Returns the highest bound on one sender's messages in flight in any phase of the segment.
     pub(crate) fn most_in_flight(&self) -> u32 {
         self.phases.iter().map(|phase| phase.in_flight).max().unwrap_or(1)
     }
 
-    /// Halts a load that was extended, once its faults are over.
+    /// Halts a load that was extended, once its faults are over. It never returns, so run it beside the load in a
+    /// `select!`.
     pub(super) async fn end_extension(&self) -> ! {
         if let Some(load_end) = &self.load_end {
             let last = self.last();
+            // This waits for the runner's order, which says how long the last phase must last.
             let needed_length = load_end.last_phase().await;
-            // If the faults ended before the extension was to begin, the earlier phases may still overrun.
+            // If the extension is skipped, the earlier phases may still be late, so give them their time to catch up.
             let after_start = if self.skips(last) { OVERRUN_MAX } else { needed_length };
             let halt_at = last.start.saturating_add(clock::nanos(after_start));
             tokio::time::sleep(Duration::from_nanos(halt_at.saturating_sub(clock::now()))).await;
@@ -141,7 +149,7 @@ impl PhaseOrder {
         now >= self.end || self.halt.is_triggered()
     }
 
-    /// Waits until the phase ends or gives up, or until a halt.
+    /// Waits for the phase's `end`, after which nothing more may be sent, or for a halt.
     pub(crate) async fn until_over(&self) {
         self.until(self.end, HALT_CHECK).await;
     }
@@ -161,8 +169,8 @@ impl PhaseOrder {
     }
 }
 
-/// A runtime for a client's thread. If there is none, as at the limit of open files, `ready` gets the cause: a dropped
-/// channel would pass for a panic.
+/// Creates the runtime for a client's thread, and hands `ready` back with it. If that fails, as at the limit of open
+/// files, it sends the cause on `ready`: a channel that is merely dropped would be reported as a panic.
 pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runtime::Runtime, ReplySender)> {
     match crate::runtime::of_load_thread() {
         Ok(runtime) => Ok((runtime, ready)),
@@ -174,13 +182,14 @@ pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runt
     }
 }
 
-/// Waits for all replies, or for the first error. A dropped channel is reported as a panic of a `who` thread.
+/// Waits for all replies, or for the first error. A dropped channel is reported as a panic, and `who` names the kind of
+/// thread in that error.
 pub(crate) async fn all_answered(answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
     try_join_all(answers.into_iter().map(|answer| reply(answer, who))).await?;
     Ok(())
 }
 
-/// What one `who` thread replies. It drops its channel only if it panics.
+/// Waits for one thread's reply. A thread drops its channel only if it panics, and `who` names it in that error.
 async fn reply(answer: ReplyReceiver, who: &str) -> Result<(), TrialError> {
     match answer.await {
         Ok(result) => result,
@@ -197,11 +206,12 @@ impl Halt {
         Self(Arc::new(AtomicU64::new(Nanos::MAX)))
     }
 
-    /// The first call sets the time of the halt.
+    /// Halts the load. Only the first call sets the time of the halt.
     pub(crate) fn trigger(&self) {
         self.0.fetch_min(clock::now(), Ordering::Relaxed);
     }
 
+    /// Returns the time of the halt, or `Nanos::MAX` if there has been none.
     pub(crate) fn triggered_at(&self) -> Nanos {
         self.0.load(Ordering::Relaxed)
     }

@@ -18,7 +18,7 @@ impl Preparation {
         Self { state: Preparing { step, done: 0, of }, reported: Instant::now() }
     }
 
-    /// One more is ready.
+    /// Counts one more topic or client as ready. If there are many, reports the progress at most once per tick.
     pub(crate) fn advance(&mut self, events: &mut dyn FnMut(Event)) {
         self.state.done += 1;
         if self.state.of >= REPORTED_FROM && self.reported.elapsed() >= TICK {

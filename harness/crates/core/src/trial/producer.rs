@@ -1,4 +1,8 @@
 //! A producer: a task that paces its part of the load and runs its client.
+//!
+//! An *open* phase sends on a schedule. A *closed* phase sends whenever fewer messages than its bound are in flight. A
+//! *slot* is a message's number in the plan of its phase, and a *place* is its entry in the table of messages in
+//! flight.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -57,7 +61,8 @@ struct ProducerSpec {
 }
 
 impl ProducerThread {
-    /// Starts the thread of the producers with these `indices` in their shard. Each connects at its turn.
+    /// Starts one thread for the producers with these `indices` in their shard. Returns it with a `Turn` for each
+    /// producer, which connects only when the caller gives it that turn.
     pub(super) fn start(
         indices: &[u16],
         topics: &[Arc<dyn Topic>],
@@ -67,6 +72,7 @@ impl ProducerThread {
     ) -> Result<(Self, Vec<Turn>), TrialError> {
         let workload = &trial.profile.workload;
         let producers = workload.all_producers();
+        // Each producer's table of messages in flight must be large enough for every phase.
         let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(producers)).max().unwrap_or(1);
         let members: Vec<u16> = indices.iter().map(|index| trial.shard.index * producers + index).collect();
         let outcomes = Arc::new(new_outcomes(indices, plan, trial, windows));
@@ -97,7 +103,8 @@ impl ProducerThread {
         Ok((Self { members, orders, sending, outcomes, thread }, turns))
     }
 
-    /// Waits for its end, which comes once its `orders` are dropped.
+    /// Waits for the thread to end, and returns what its producers recorded. Drop its `orders` first, or it will not
+    /// end.
     pub(super) async fn join(self, trial_id: u64) -> Result<ProducerResult, TrialError> {
         let produced = self.thread.join().await?;
         let (ack, outcomes) = self.outcomes.finish();
@@ -114,16 +121,17 @@ impl ProducerThread {
     }
 }
 
-/// Empty records for the outcomes of the producers with these `indices`, which share a thread.
+/// Creates empty records for the outcomes of the producers with these `indices`, which share a thread.
 fn new_outcomes(indices: &[u16], plan: &Plan, trial: &TrialConfig, windows: &WindowClock) -> Outcomes {
     let workload = &trial.profile.workload;
-    // Response times are compared between topics, and not between groups.
+    // The slicer serves the comparison of response times between topics, so a single topic needs none.
     let slicer = if workload.topics > 1 { Slicer::for_profile(&trial.profile, windows) } else { None };
     let mut ledgers = Vec::new();
     for index in indices {
         let topic = index / workload.producers;
         ledgers.push(ProducerLedger::one_of(workload.all_producers(), topic, slicer.clone()));
     }
+    // The handover passes the acknowledgements on to the live dashboard.
     let handover = Handover::of_acknowledgements(&trial.counters);
     let windows = Windows::new(windows.clone()).with_handover(handover);
     Outcomes::new(plan, AckRecorder::new(plan.phases.len(), windows), ledgers)
@@ -140,7 +148,10 @@ pub(crate) struct ProducerTask {
     ready: ReplySender,
 }
 
-/// The life of a producer: it connects, and sends each segment that the driver orders, until its inbox closes.
+/// Runs one producer: it connects, reports that on `ready`, and sends each segment (a run of phases without a pause)
+/// that the driver orders, until its inbox closes.
+///
+/// It returns an error if it cannot connect. An error in sending goes to the driver, as the reply for that segment.
 pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Produced, TrialError> {
     let ProducerTask { plan, trial, spec, settlement, sending, mut inbox, ready } = task;
     let publisher = match queue.publisher(Arc::clone(&settlement) as _).await {
@@ -159,7 +170,8 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
         for order in segment.phases() {
             settlement.in_flight.set_bound(order.in_flight);
             let has_users = !trial.profile.users.is_empty();
-            // The evidence finds a message's key by its slot. Simulated users choose their slots by themselves.
+            // Note where the phase begins, so that a report on a lost message can find its slot, and from that its key.
+            // Simulated users choose their own slots, so this does not work for them.
             if trial.profile.workload.has_keys() && !has_users {
                 let first_sequence = sender.attempted();
                 sender.sends.begin_phase(&plan, trial.shard, spec.index, spec.producers, first_sequence);
@@ -185,8 +197,8 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
     Ok(Produced { attempted: sender.attempted(), sends: sender.sends })
 }
 
-/// Runs a closed phase: sends as fast as possible with a fixed number in flight. It runs on the I/O thread, so there is
-/// no hop between threads from an acknowledgement to the next message.
+/// Runs a closed phase: sends as fast as possible with a fixed number in flight. It runs on the client's I/O thread, so
+/// there is no hop between threads from an acknowledgement to the next message.
 async fn closed_phase<P: Publisher>(
     sender: &mut Sender<P>,
     order: &PhaseOrder,
@@ -196,6 +208,7 @@ async fn closed_phase<P: Publisher>(
     // Use one timer for the whole phase: a timer for each wait would cost too much.
     let mut over = pin!(order.until_over());
     let mut places = SpareSlots::new(&settlement.in_flight);
+    // The producers interleave: each starts at its own index, and steps by the number of producers.
     let mut slot = u64::from(spec.index);
     let mut sent_since_pause = 0_u32;
     let mut sent_since_wake_up = 0_u32;
@@ -209,12 +222,14 @@ async fn closed_phase<P: Publisher>(
             }
         };
         let due = ScheduledSend { phase: order.index, slot, at: None, place };
+        // If the outcome is known at once, the place comes back and serves the next message.
         let free_again = sender.send(due).await.map_err(|error| publish_error(sender.id, &error))?;
         places.keep(free_again);
         slot += u64::from(spec.producers);
         sent_since_wake_up += 1;
         if sent_since_wake_up >= order.in_flight {
-            // Consumers in this process are woken for batches, but for none larger than the bound on messages in flight.
+            // Consumers in this process are woken for batches, but for none larger than the bound on messages in
+            // flight.
             sent_since_wake_up = 0;
             sender.wake_consumers();
         }
@@ -226,11 +241,13 @@ async fn closed_phase<P: Publisher>(
             tokio::task::yield_now().await;
         }
     }
+    // Record what is still buffered, and wake the consumers of a queue in this process.
     sender.pause();
     Ok(())
 }
 
-/// Runs an open phase: sends each slot when the pacer releases it.
+/// Runs an open phase: sends each slot when the pacer releases it. Slots that are due together go out as one group if
+/// the queue can take that. Fails if the client fails for good, or the pacer's timer does.
 async fn open_phase<P: Publisher>(
     sender: &mut Sender<P>,
     schedule: &Schedule,
@@ -246,6 +263,7 @@ async fn open_phase<P: Publisher>(
     'slots: loop {
         slots.clear();
         add_due_slots(&mut slots, &mut pacer, sender.now(), group_max);
+        // Nothing may go out yet. Record what is buffered, and then wait for the next slot.
         if slots.is_empty() {
             sender.pause();
             let Some(slot) = pacer.next().await? else { break };
@@ -268,10 +286,12 @@ async fn open_phase<P: Publisher>(
                     None => break 'slots,
                 },
             };
+            // Note which slot this message is, so that a report on it can find its key.
             sender.sends.take_slot(slot.number);
             let due = ScheduledSend { phase: order.index, slot: slot.number, at: Some(slot.due), place };
             // A client applies back-pressure while its connections or its server's queue are full.
             let (sent, was_held) = note_waiting(pin!(sender.send(due))).await;
+            // A message that had to wait is late because of the subject, so the lag must not be blamed on the harness.
             if free_place.is_none() || was_held {
                 sender.note_blocked(order.index);
             }
@@ -283,7 +303,7 @@ async fn open_phase<P: Publisher>(
     Ok(())
 }
 
-/// Fills `slots` up to a length of `most` with those that may go out at `now` without a wait.
+/// Appends the slots that may go out at `now` without a wait, until `slots` has a length of `most`.
 #[inline]
 fn add_due_slots(slots: &mut Vec<DueSlot>, pacer: &mut Pacer<'_>, now: Nanos, most: usize) {
     while slots.len() < most
@@ -293,12 +313,14 @@ fn add_due_slots(slots: &mut Vec<DueSlot>, pacer: &mut Pacer<'_>, now: Nanos, mo
     }
 }
 
-/// Waits at the bound on messages in flight. `None` if the phase is `over` first.
+/// Waits for a free place in the table of messages in flight, and takes it. Returns `None` if the phase is `over`
+/// first.
 async fn wait_for_place<P: Publisher>(
     sender: &mut Sender<P>,
     settlement: &Settlement,
     over: Pin<&mut impl Future<Output = ()>>,
 ) -> Option<u32> {
+    // Before any wait, the sender must record what it has buffered and wake the consumers in this process.
     sender.pause();
     tokio::select! {
         biased;

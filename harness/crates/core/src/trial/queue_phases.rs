@@ -1,4 +1,6 @@
 //! What a phase means for the consumers of a queue: they pause and resume, and a backlog is built and drained.
+//!
+//! The *live load* is what producers send while a backlog drains. *Parity* is reached when only that is outstanding.
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
@@ -23,8 +25,8 @@ use crate::profile::Consumers;
 const NEARLY_DRAINED: u64 = 100;
 /// Producers that wait and make no progress for this long count as blocked on a full queue.
 const STUCK: Duration = Duration::from_secs(1);
-/// So long before paused consumers resume, the server is asked what they have prefetched. Their resumption must not wait
-/// for its answer.
+/// So long before paused consumers resume, the server is asked what they have prefetched. Their resumption must not
+/// wait for its answer.
 const PREFETCH_LOOK_NS: Nanos = 300_000_000;
 
 /// The threads of a queue's trial, with what its phases have shown.
@@ -67,7 +69,8 @@ struct Built {
 }
 
 impl Found {
-    /// Corrects the backlog in `trial` by the final counts, and adds the consumers that had no partition.
+    /// Corrects the size of the backlog in `trial` by the final counts, and adds to each phase how many consumers had
+    /// no partition.
     pub(super) fn describe(self, trial: &mut Trial, groups: u16) {
         // The backlog was counted just after its phase, when the next one may have sent its first messages.
         if let Some(backlog) = &mut trial.backlog
@@ -99,6 +102,7 @@ impl Threads for QueuePhases<'_> {
         self.pool.totals(origin)
     }
 
+    /// Awaits the `load` of one phase, with the consumers running or paused as the profile says.
     async fn during(
         &self,
         order: &PhaseOrder,
@@ -148,10 +152,12 @@ impl<'a> QueuePhases<'a> {
         self.found.into_inner()
     }
 
-    /// Counts the messages that were due by the end of a phase, and the consumers without a partition.
+    /// Notes the end of a phase: updates how many messages were due so far, tells the jobs, and counts the consumers
+    /// without a partition.
     fn note_phase_end(&self, order: &PhaseOrder, end: &PhaseEnd) {
         let due = match &self.plan.phases[usize::from(order.index)].schedule {
-            // The producers may still be sending this phase's last messages, or the first of the next.
+            // Count by the schedule: producers may still be sending this phase's last messages, or the first of the
+            // next.
             Some(schedule) if end.is_followed => self.due.get() + schedule.slots_within(schedule.span()),
             _ => self.pool.sent(),
         };
@@ -162,7 +168,8 @@ impl<'a> QueuePhases<'a> {
         self.found.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.spec));
     }
 
-    /// A phase in which consumers receive. It times how they drain a backlog that was built on purpose.
+    /// Awaits the `load` of a phase in which consumers receive. If they were paused before, it resumes them and times
+    /// how they drain the backlog.
     async fn consume(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
         let resumed =
             Resumed { at: clock::now(), due_before: self.due.get(), received_before: self.pool.received() };
@@ -175,7 +182,7 @@ impl<'a> QueuePhases<'a> {
         tokio::select! {
             biased;
             end = &mut load => {
-                // The next phase goes on timing the drain. If none follows at once, this one waits for it.
+                // If a phase follows at once, it goes on timing the drain. Otherwise wait here for the drain to end.
                 if !end.is_followed {
                     let _ = timeout(self.spec.profile.drain_deadline.0, parity).await;
                     self.resumed.set(None);
@@ -186,15 +193,17 @@ impl<'a> QueuePhases<'a> {
         }
     }
 
-    /// Times the drain until only the live load is outstanding in every group.
+    /// Times the drain of a backlog until only the live load is outstanding in every group. Returns at once if no
+    /// consumers have resumed.
     ///
-    /// A distant server always has more on its way than that. So the backlog also counts as drained at
-    /// [`NEARLY_DRAINED`], if it falls no further.
+    /// A distant server always has more messages on their way than a light live load explains. So the backlog also
+    /// counts as drained at `NEARLY_DRAINED`, if it falls no further.
     async fn time_parity(&self, order: &PhaseOrder) {
         let Some(resumed) = self.resumed.get() else { return };
         let phase = &self.plan.phases[usize::from(order.index)];
         let live = self.live_messages(phase.mean_rate_per_s());
         self.time_drain_to(live.max(NEARLY_DRAINED), resumed).await;
+        // If the backlog does fall to the live load, that later time replaces the one just noted.
         if phase.schedule.is_some() && live < NEARLY_DRAINED {
             tokio::select! {
                 () = self.time_drain_to(live, resumed) => {}
@@ -204,7 +213,8 @@ impl<'a> QueuePhases<'a> {
         self.resumed.set(None);
     }
 
-    /// How many messages may be outstanding without a backlog: fifty milliseconds of the load, and those in work.
+    /// Returns how many messages may be outstanding without being a backlog: fifty milliseconds of the load, plus the
+    /// jobs that consumers are working on.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate; saturates")]
     fn live_messages(&self, live_per_s: f64) -> u64 {
         let work =
@@ -212,8 +222,10 @@ impl<'a> QueuePhases<'a> {
         (live_per_s * (0.05 + work.as_secs_f64())).ceil() as u64
     }
 
-    /// Waits until no group has more than `level` messages outstanding, and notes how long and how fast the backlog drained.
+    /// Waits until no group has more than `level` messages outstanding, and notes how long and how fast the backlog
+    /// drained.
     async fn time_drain_to(&self, level: u64, resumed: Resumed) {
+        // Only messages that were due before the consumers resumed belong to the backlog.
         let due = || resumed.due_before.min(self.due.get());
         let drained = self.pool.wait_until_outstanding(level, due, resumed.received_before, self.stop).await;
         let Some((messages, at)) = drained else { return };
@@ -236,7 +248,8 @@ impl<'a> QueuePhases<'a> {
         }
     }
 
-    /// A phase in which consumers receive nothing. It notes the backlog that it leaves, and warns of what distorts that.
+    /// Awaits the `load` of a phase in which consumers receive nothing, and notes the backlog that it leaves. Warns if
+    /// the queue filled up, or if paused consumers prefetched part of the backlog.
     async fn build_backlog(
         &self,
         order: &PhaseOrder,
@@ -260,9 +273,10 @@ impl<'a> QueuePhases<'a> {
             end = load => end,
             never = watch => never,
         };
+        // `watch_for_full_queue` may have resumed the consumers to make room, so pause them again.
         if is_full.get() {
             self.pool.signals.paused.send_replace(true);
-            // A server that is dead or frozen looks the same from here.
+            // The warning says "if", because a server that is dead or frozen looks the same as a full one.
             let name = &phase.name;
             let text = format!(
                 "phase {name}: the queue stopped taking messages while no consumer received; if it was full, it needs \
@@ -281,8 +295,10 @@ impl<'a> QueuePhases<'a> {
         end
     }
 
-    /// Keeps `is_full` up to date. Producers that are still blocked when their segment is over could never end, so then
-    /// the consumers must make room.
+    /// Keeps `is_full` up to date: true while producers wait for outcomes and make no progress.
+    ///
+    /// Producers that are still blocked when their segment is over could never end. In that case it resumes the
+    /// consumers to make room, and returns.
     async fn watch_for_full_queue(&self, order: &PhaseOrder, is_full: &Cell<bool>) {
         let mut progress_before = None;
         loop {
@@ -318,7 +334,8 @@ impl<'a> QueuePhases<'a> {
             && !self.spec.embedded
     }
 
-    /// A warning, if the paused consumers may hold a notable part of a backlog of so many `messages`.
+    /// Returns a warning if the paused consumers may hold a notable part of the backlog, and `None` otherwise.
+    /// `messages` is the backlog over all groups. `prefetched` is how many the server says they hold, if it tells.
     fn prefetch_warning(&self, order: &PhaseOrder, messages: u64, prefetched: Option<u64>) -> Option<String> {
         let profile = &self.spec.profile;
         let workload = &profile.workload;

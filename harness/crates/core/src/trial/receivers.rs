@@ -14,24 +14,24 @@ use crate::client::service::{Notices, Service};
 use crate::clock::Nanos;
 use crate::profile::Profile;
 
-/// The trial calls these in the order in which they stand here.
+/// The receiving side of a trial. The trial calls these methods in the order in which they stand here.
 pub(crate) trait Receivers: Send + Sync {
-    /// Whether they report jobs even if the profile has no `[consumer]`.
+    /// Whether the receivers report jobs even if the profile has no `[consumer]`.
     fn always_have_jobs(&self) -> bool {
         false
     }
 
-    /// Whether several of them, and several producers, may run on one thread.
+    /// Whether several receivers, and several producers, may run on one thread.
     fn share_threads(&self) -> bool {
         false
     }
 
-    /// How much longer than a subscription they may need to get ready.
+    /// Returns how much time the receivers may need to get ready, beyond that for a subscription.
     fn start_up(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// The work of one consumer, until the trial stops it.
+    /// Runs one consumer, until the trial stops it.
     fn run<'a>(
         &'a self,
         topic: &'a dyn Topic,
@@ -39,18 +39,18 @@ pub(crate) trait Receivers: Send + Sync {
         task: ConsumerTask,
     ) -> Pending<'a, Consumed, TrialError>;
 
-    /// What the user should hear while the load runs; `None` if they never have anything to say.
+    /// Returns the warnings that the user should see while the load runs, or `None` if these receivers never have any.
     fn notices(&self) -> Option<&Notices> {
         None
     }
 
-    /// Adds what the ledger needs for its verdict.
+    /// Adds the receivers' own figures to the trial, before the ledger gives its verdict on delivery.
     fn describe(&self, _trial: &mut Trial) {}
 
-    /// Adds what a consumer has seen beyond its ledger, once that has given its verdict.
+    /// Adds what the watchers of a service have seen, after the ledger has given its verdict on delivery.
     fn add_seen(&self, _seen: Seen, _trial: &mut Trial, _profile: &Profile) {}
 
-    /// Adds what they know of single messages. Times count from `origin`.
+    /// Adds what the receivers know of each of these messages to its history. Times count from `origin`.
     fn add_evidence(&self, _messages: &mut [MessageEvidence], _origin: Nanos) {}
 }
 
@@ -106,8 +106,10 @@ impl Receivers for Program {
     }
 }
 
-/// Replaces the evidence of a job by what the program reported: it knows the job by another id, and its workers report every attempt.
+/// Fills in a job's id, times and attempts from the `history` that the user's program reported. If the program does not
+/// know the job, the job is left without an id.
 fn add_history(job: &mut MessageEvidence, history: &History, origin: Nanos) {
+    // The program knows the job by an id of its own, so ours would mislead.
     job.id = None;
     let (Some(producer), Some(sequence)) = (job.producer, job.sequence) else { return };
     let Some(known) = history.get(producer, sequence) else { return };
@@ -129,7 +131,7 @@ fn add_history(job: &mut MessageEvidence, history: &History, origin: Nanos) {
     job.deliveries = attempts.collect();
 }
 
-/// The time from `origin` to `at`, cut to whole microseconds.
+/// Returns the seconds from `origin` to `at`, cut to whole microseconds.
 fn seconds_since(origin: Nanos, at: Nanos) -> f64 {
     (at.saturating_sub(origin) / 1_000) as f64 / 1e6
 }

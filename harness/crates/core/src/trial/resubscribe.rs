@@ -35,7 +35,8 @@ impl Resubscriber {
         Self { left, errors: Arc::clone(errors), last_received: Arc::clone(last_received) }
     }
 
-    /// Whether the consumer may subscribe again after `error` has ended its subscription.
+    /// Records the `error` that ended a subscription, and returns whether the consumer may subscribe again. Each
+    /// planned fault of a server allows that once, and this call uses one such allowance up.
     pub(super) fn forgives(&mut self, error: &dyn std::fmt::Display) -> bool {
         let mut errors = self.errors.lock();
         errors.note(error);
@@ -47,14 +48,16 @@ impl Resubscriber {
         true
     }
 
-    /// Calls `subscribe` again and again while the servers may still recover. The caller ends it when the trial stops its consumers.
+    /// Calls `subscribe` until it succeeds or fails for good. There is no time limit: the caller cancels it when the
+    /// trial stops its consumers.
     pub(super) async fn subscribe<S, F: Future<Output = Result<S, QueueError>>>(
         &self,
         subscribe: impl Fn() -> F,
     ) -> Result<S, QueueError> {
         let mut attempts = pin!(self.retry(subscribe));
         loop {
-            // Reset the quiet time: it means nothing while a consumer cannot receive.
+            // Keep `last_received` fresh, or the drain would take a consumer that cannot receive for one with nothing
+            // left.
             self.last_received.fetch_max(clock::now(), Ordering::Relaxed);
             if let Ok(subscribed) = timeout(RETRY_PAUSE, &mut attempts).await {
                 return subscribed;
@@ -62,7 +65,7 @@ impl Resubscriber {
         }
     }
 
-    /// Returns the first subscription, or the first error that no recovery of a server would mend.
+    /// Calls `subscribe` until it succeeds, or returns an error that the recovery of a server would not mend.
     async fn retry<S, F: Future<Output = Result<S, QueueError>>>(
         &self,
         subscribe: impl Fn() -> F,

@@ -1,4 +1,9 @@
-//! Sends the slots of the plan, in open and closed phases alike: builds a message, tracks it as in flight and publishes it.
+//! Sends the slots of the plan, in open and closed phases alike: builds a message, tracks it as in flight and publishes
+//! it.
+//!
+//! A *slot* is a message's number in the plan of its phase. An open phase gives each slot a due time, and a closed
+//! phase does not. A *route*, present only in a trial that looks for gaps in service, records when requests were made
+//! (`ask`) and when they succeeded (`serve`).
 
 use std::sync::Arc;
 
@@ -48,7 +53,8 @@ pub(super) struct Sender<P> {
     on_time: OnTime,
     /// Whether the trial looks at outages, for which every send needs its own time.
     records_due_times: bool,
-    /// Messages that were acknowledged immediately and are not recorded yet. They are recorded in a batch, under one lock.
+    /// Messages that were acknowledged immediately and are not recorded yet. They are recorded in a batch, under one
+    /// lock.
     known: Vec<(Sent, Nanos)>,
     /// A reading of the clock after which nothing has been done. The next message is sent at that time.
     fresh_now: Option<Nanos>,
@@ -127,21 +133,24 @@ impl<P: Publisher> Sender<P> {
         }
     }
 
-    /// The time, without a further reading of the clock for the message that is sent next.
+    /// Returns the current time, and keeps it as the send time of the next message, which saves reading the clock
+    /// again.
     #[inline]
     pub(super) fn now(&mut self) -> Nanos {
         *self.fresh_now.get_or_insert_with(clock::now)
     }
 
-    /// Hands over and records all that was sent. Call it before you wait for anything.
+    /// Wakes the consumers of a queue in this process, and records the buffered sends and acknowledgements. It does not
+    /// wait itself: call it before you wait for anything.
     pub(super) fn pause(&mut self) {
         self.wake_consumers();
         self.record_buffered();
     }
 
-    /// Wakes the consumers of a queue in this process, if a message was stored without that.
+    /// Wakes the consumers of a queue in this process, if a message has been stored since they were last woken.
     pub(super) fn wake_consumers(&mut self) {
         if self.quiet_since.take().is_some() {
+            // Waking takes time, so the kept reading of the clock becomes stale.
             self.fresh_now = None;
             self.publisher.wake_consumers();
         }
@@ -164,20 +173,23 @@ impl<P: Publisher> Sender<P> {
         }
     }
 
-    /// The last message had to wait for the bound on messages in flight, or for its client.
+    /// Counts a message of `phase` that had to wait, at the bound on messages in flight or in its client.
     pub(super) fn note_blocked(&self, phase: u16) {
         self.sending.recorder.lock().blocked[usize::from(phase)] += 1;
     }
 
-    /// How many sequences were taken.
+    /// Returns how many messages this producer has tried to send, which is also its next sequence number.
     pub(super) fn attempted(&self) -> u64 {
         self.sequence
     }
 
-    /// Sends one message. A refusal is recorded; only a permanent client failure is an error. If the outcome is known
-    /// at once, returns the in-flight slot, which is free for the next message.
+    /// Sends one message. A refusal is recorded, and only a permanent failure of the client is an error.
+    ///
+    /// Returns the message's place in the in-flight table if its outcome is known at once, so that the next message can
+    /// use it. Returns `None` if the outcome is still to come.
     pub(super) async fn send(&mut self, due: ScheduledSend) -> Result<Option<u32>, PublishError> {
         let (message, sent) = self.prepare(&due, None);
+        // "Quietly" means without waking consumers in this process. They are woken later, once for many messages.
         match self.publisher.publish_quietly(message, Token(u64::from(due.place))).await {
             Ok(Submitted::Pending) => Ok(None),
             Ok(Submitted::Acknowledged) => {
@@ -187,13 +199,14 @@ impl<P: Publisher> Sender<P> {
             Err(error) => {
                 self.pause();
                 self.settlement.settle(sent, Outcome::Rejected(reject_reason(&error)), clock::now());
-                // A full queue or a child that is down is a result; every other error is permanent.
+                // A temporary error, such as a full queue, is a result of the trial. Any other ends the producer.
                 if error.is_temporary() { Ok(Some(due.place)) } else { Err(error) }
             }
         }
     }
 
-    /// Buffers a message that the queue acknowledged within the call. Wakes the consumers, and records the buffer, when it is time.
+    /// Buffers a message that the queue acknowledged within the call to publish. Wakes the consumers if a message has
+    /// waited `QUIET_MAX_NS` for that, and records the buffer if it is full.
     #[inline(always)]
     fn note_acknowledged(&mut self, message: Sent) {
         let now = clock::now();
@@ -211,14 +224,17 @@ impl<P: Publisher> Sender<P> {
         }
     }
 
-    /// Whether [`send_group`](Self::send_group) may be used. It builds some messages twice, which a user's function
-    /// would notice.
+    /// Whether `send_group` may be used. The queue must support it, and the bodies must not come from a user's
+    /// function: messages that the queue does not take are built again, which that function would notice.
     pub(super) fn can_send_groups(&self) -> bool {
         self.publisher.stores_groups() && self.messages.is_none()
     }
 
-    /// Sends slots of an open phase in one step, so that they share their times of sending and of acknowledgement. Returns
-    /// how many the queue took at once. The others are not sent, and have left no trace.
+    /// Stores the messages of several slots of an open phase in one call, so that they share their times of sending and
+    /// of acknowledgement.
+    ///
+    /// Returns how many of the first `slots` the queue took. The other slots are neither sent nor recorded, and the
+    /// caller must send them.
     pub(super) fn send_group(&mut self, phase: u16, slots: &[DueSlot]) -> usize {
         let mut bytes = 0;
         for (sequence, slot) in (self.sequence..).zip(slots) {
@@ -253,7 +269,8 @@ impl<P: Publisher> Sender<P> {
         stored
     }
 
-    /// Builds one message, with the plan's body unless another is given, and records it as sent.
+    /// Builds the next message, enters it into the in-flight table, and records it as sent. The caller publishes it.
+    /// Only a simulated user passes a `body`.
     #[inline]
     pub(super) fn prepare(&mut self, due: &ScheduledSend, body: Option<&Bytes>) -> (Message, Sent) {
         let sequence = self.sequence;
@@ -268,13 +285,14 @@ impl<P: Publisher> Sender<P> {
         if let Some(route) = &self.settlement.route {
             route.ask(at);
         }
-        // A simulated user's send is recorded at once, because no loop calls `pause` for it. What a fault cost
-        // is measured from each message's own time.
+        // Sends of a closed phase have no lag, so they are buffered and recorded together. There are two exceptions: no
+        // loop calls `pause` for a simulated user, and the cost of a fault is measured from each message's own time.
         let is_open_phase = due.at.is_some();
         let is_from_user = body.is_some();
         if is_open_phase || is_from_user || self.records_due_times {
             self.sending.recorder.lock().send(usize::from(due.phase), at, now);
         } else {
+            // After a gap, record the buffered sends first, or they would move to this later time.
             if now > self.on_time.last + ON_TIME_GAP_NS {
                 self.record_on_time();
             }
@@ -284,7 +302,8 @@ impl<P: Publisher> Sender<P> {
         (message, sent)
     }
 
-    /// The message of a slot, with its stamp, id and key. Its body is `body`, or else that of the user's function, or else the plan's.
+    /// Builds the message of a slot, with its id, its key and its stamp, by which a consumer identifies and checks it.
+    /// The body is `body` if given, or else comes from the user's function, or else from the plan.
     #[inline(always)]
     fn build(&mut self, phase: u16, slot: u64, due: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
         let phase_plan = &self.plan.phases[usize::from(phase)];
@@ -301,9 +320,11 @@ impl<P: Publisher> Sender<P> {
         let key = phase_plan.keys.of_slot(slot);
         let key_name: &[u8] = match self.plan.keys.get(key as usize) {
             Some(name) => name,
+            // A load without keys has no name for this key.
             None => &[],
         };
         let envelope = Envelope { trial_id: self.trial_id, sequence, due, key, producer: self.id, phase };
+        // Sealing writes the stamp with a checksum of the body, either in front of the body or into a header.
         let (payload, headers) = if self.stamp.is_in_body() {
             let mut payload = self.payloads.take(envelope::LEN + body.len());
             envelope.seal(body, &mut payload);
@@ -324,7 +345,7 @@ impl<P: Publisher> Sender<P> {
     }
 }
 
-/// Why a message counts as refused, if its client did not take it.
+/// Returns the reason under which a message is counted as refused, when its client returned `error`.
 fn reject_reason(error: &PublishError) -> RejectReason {
     match error {
         PublishError::Full => RejectReason::Full,

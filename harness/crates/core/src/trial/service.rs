@@ -57,7 +57,8 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// `sight` is present if the latencies are those of the group.
+    /// Creates empty records. `sight` says what the broker shows of the service's consumer group: acknowledgements,
+    /// commits or only deliveries. It is `None` if the latencies come from the service's results instead.
     pub(super) fn new(ledger: SharedLedger, recorder: SharedRecorder, sight: Option<Sight>) -> Self {
         let mut seen = Seen { hides_work: sight == Some(Sight::Deliveries), ..Seen::default() };
         if sight.is_some() {
@@ -74,16 +75,19 @@ impl Records {
         }
     }
 
-    /// Ends the watch at `ended`. A service keeps no order that we could see, and a dead letter is not done.
+    /// Ends the watch at `ended`, and returns what was seen.
     pub(super) fn into_result(self, ended: Nanos) -> Consumed {
         let mut ledger = self.ledger.lock();
+        // We cannot see in which order the service works, so no message counts as reordered.
         ledger.forget_order();
+        // A message that turned up among the dead letters is not done, so take its receipt back.
         ledger.withdraw(&self.failed);
         Consumed { failed_acks: 0, of_service: Some(Seen { ended, ..self.seen }) }
     }
 
-    /// The service was done with a message, as we saw at `now`.
+    /// Records that the service is done with a message, which we saw at `now`.
     fn finish(&mut self, message: Sent, now: Nanos) {
+        // No key or redelivery is known here, so pass key 0 and "not redelivered".
         self.ledger.lock().receive(message.producer, 0, message.sequence, || false);
         self.recorder.lock().receive(message.phase.into(), message.due, now);
         if let Some(route) = &self.route {
@@ -95,7 +99,10 @@ impl Records {
         self.seen.last_done = now;
     }
 
-    /// Records the messages that the group has passed. The backlog follows the likely times, and the latencies the two bounds.
+    /// Records the messages that the service's consumer group has passed, except for dead letters.
+    ///
+    /// Polling shows only that each was passed between an `earliest` and a `latest` time. Both are recorded as
+    /// latencies. The backlog uses the `likely` time, an estimate between them.
     fn pass(&mut self, mut passed: Vec<Passed>) {
         passed.retain(|one| !self.failed.contains(&(one.message.producer, one.message.sequence)));
         passed.sort_by_key(|one| (one.latest, one.likely));
@@ -108,10 +115,13 @@ impl Records {
     }
 }
 
-/// Watches the group, the results, the stages and the dead letters of a service side by side, until the trial stops its consumers.
+/// Watches the group, the results, the stages and the dead letters of a service side by side, until the trial stops its
+/// consumers.
 pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
     let ConsumerTask { spec, received, ready, .. } = task;
     let observers = std::mem::take(&mut *service.observers.lock());
+    // Latencies come from the group only if there are no results. If any stage shows only deliveries, so does the
+    // whole.
     let sight = match (&observers.groups, &observers.results) {
         (Some((groups, _)), None) => Some(
             groups.sights_of_stages().find(|sight| *sight == Sight::Deliveries).unwrap_or(groups.sight()),
@@ -124,6 +134,7 @@ pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
         last_received: spec.last_received,
         ..Records::new(spec.ledger, spec.recorder, sight)
     });
+    // Each stage counts as unread until its reader says otherwise.
     for stage in service.config.stages() {
         records
             .borrow_mut()
@@ -157,7 +168,8 @@ pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
 }
 
 impl Seen {
-    /// Adds the figures to a trial that has its verdict, and says in the service's terms what is open.
+    /// Adds the service's figures to a trial that has its verdict on delivery, with the reason if the service is not
+    /// verified.
     pub(super) fn describe(self, trial: &mut Trial, service: &Service, profile: &Profile) {
         self.add_to(trial, &service.config, &service.under_way, profile);
     }

@@ -1,4 +1,8 @@
 //! Records the outcome of each message of a producer, on whichever thread learns of it.
+//!
+//! An outcome is an acknowledgement, a refusal, or unknown. A *slot* is a message's entry in the table of messages in
+//! flight, and the client reports it back as a token. A *ledger* lists one producer's outcomes, for the verdict on
+//! delivery.
 
 use std::sync::Arc;
 
@@ -51,6 +55,8 @@ impl Records {
         ledger.acknowledge(message.sequence);
         ledger.trail.acknowledgements.note(message.sequence, now);
         ledger.latencies.note(message.phase, message.due, now);
+        // In a closed phase the service time equals the response time, so only the latter is recorded. `finish` copies
+        // it.
         if self.is_closed[phase] {
             self.recorder.respond(phase, message.due, now);
         } else {
@@ -71,6 +77,7 @@ impl Outcomes {
         let empty = AckRecorder::new(is_closed.len(), Windows::new(recorder.windows.clock().clone()));
         let mut recorder = std::mem::replace(recorder, empty);
         for (phase, &is_closed) in is_closed.iter().enumerate() {
+            // A closed phase has recorded only response times, which are also its service times.
             if is_closed {
                 recorder.service[phase].clone_from(&recorder.response[phase]);
             }
@@ -111,6 +118,7 @@ impl Settlement {
         partition: Option<u32>,
         now: Nanos,
     ) {
+        // A trial that looks for gaps in service notes when each partition succeeded or failed.
         if let Some(route) = &self.route {
             match outcome {
                 Outcome::Acknowledged => route.serve(partition, message.due, now),
@@ -128,6 +136,7 @@ impl Settlement {
                 records.recorder.reject_due(phase, message.due, now);
                 Progress::add(&self.outcomes.progress.failed, 1);
             }
+            // The ledger needs no entry: a message that was neither acknowledged nor refused counts as unknown.
             Outcome::Unknown(reason) => {
                 if reason == UnknownReason::TimedOut {
                     records.recorder.time_out(phase, message.due, now);
@@ -138,7 +147,8 @@ impl Settlement {
         }
     }
 
-    /// Records a batch of messages that were acknowledged immediately, each with its time of acknowledgement.
+    /// Records a batch of messages that the queue acknowledged within the call to publish, and empties `known`. Each
+    /// message comes with the time of its acknowledgement.
     pub(super) fn settle_known(&self, known: &mut Vec<(Sent, Nanos)>) {
         let mut records = self.outcomes.records.lock();
         let count = known.len() as u64;
@@ -154,6 +164,7 @@ impl Completions for Settlement {
         self.complete_at(slot_of(token), outcome, clock::now());
     }
 
+    /// Records the outcome of one message together with its partition, and frees its slot.
     fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
         let now = clock::now();
         let slot = slot_of(token);
@@ -162,7 +173,7 @@ impl Completions for Settlement {
         self.in_flight.free(slot);
     }
 
-    /// The outcomes arrived together, so they share one reading of the clock and one lock.
+    /// Records outcomes that arrived together, and frees their slots. They share one reading of the clock and one lock.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
         let now = clock::now();
         let mut records = self.outcomes.records.lock();

@@ -1,7 +1,7 @@
 //! The threads on which producers and consumers run.
 //!
-//! Each client is a task with a connection of its own. A few clients have a thread each, and more share them. What needs
-//! much memory, such as a histogram, exists once for each thread.
+//! Each client is a task with a connection of its own. A few clients have a thread each, and more share them. What
+//! needs much memory, such as a histogram, exists once for each thread.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -26,7 +26,7 @@ const CONNECTING_MAX: usize = 64;
 /// The clients of a thread close one after the other, and each may block it for so long.
 const CLOSING_TIME: Duration = Duration::from_secs(1);
 
-/// How many threads so many producers, or so many consumers, have.
+/// Returns how many threads to start for this number of `clients`, which are either all producers or all consumers.
 pub(super) fn count(clients: usize, topic: &dyn Topic, trial: &TrialConfig) -> usize {
     // A user's code may block its thread, which must not hold up other clients.
     let has_users_code = trial.user_code.handler.is_some()
@@ -63,7 +63,8 @@ impl Turn {
 }
 
 impl<T> Client<T> {
-    /// A client whose life is `run`, and the turn that lets it begin.
+    /// Creates a client that will call `run`, and the `Turn` that lets it begin. `run` gets the channel on which to
+    /// report that it has connected.
     pub(super) fn new<F: Future<Output = Result<T, TrialError>> + 'static>(
         run: impl FnOnce(ReplySender) -> F + Send + 'static,
     ) -> (Self, Turn) {
@@ -71,7 +72,7 @@ impl<T> Client<T> {
         (Self { start: Box::new(|ready| Box::pin(run(ready))), turn }, Turn(give))
     }
 
-    /// Waits for its turn, and runs to its end. `None` if its turn never comes.
+    /// Waits for the client's turn, runs it to its end, and returns its result. Returns `None` if its turn never comes.
     async fn run(self) -> Result<Option<T>, TrialError> {
         let Ok(ready) = self.turn.await else { return Ok(None) };
         (self.start)(ready).await.map(Some)
@@ -95,11 +96,13 @@ impl<T: Send + 'static> ClientThread<T> {
         Ok(Self { handle, clients: count })
     }
 
-    /// Waits for the results of its clients, in their order. The caller has told them to end.
+    /// Waits for the thread to end, and returns the results of its clients in their order. The caller must have told
+    /// them to end. Fails if a client failed, or if the thread hangs or has panicked.
     pub(super) async fn join(self) -> Result<Vec<T>, TrialError> {
         let name = self.handle.thread().name().unwrap_or("unnamed").to_owned();
         let waited = SETTLE_DEADLINE + CLOSING_TIME * self.clients.saturating_sub(1).min(60);
         let deadline = Instant::now() + waited;
+        // Poll, because joining a thread blocks and has no timeout.
         while !self.handle.is_finished() {
             if Instant::now() >= deadline {
                 let what =
@@ -112,12 +115,14 @@ impl<T: Send + 'static> ClientThread<T> {
     }
 }
 
-/// The work of the thread `name`. Returns the results of the clients that got their turn, or the first error, once all have ended.
+/// Runs the clients of the thread `name` until all have ended. Returns the results of those that got their turn, or the
+/// first error.
 fn run_clients<T: 'static>(
     runtime: &Runtime,
     mut clients: Vec<Client<T>>,
     name: &str,
 ) -> Result<Vec<T>, TrialError> {
+    // Make this thread's CPU time readable, so that the trial can tell whether it was a bottleneck.
     queuebench_os::cpu::watch_this_thread(runtime);
     if clients.len() == 1 {
         // An only client needs no task of its own.
@@ -137,7 +142,7 @@ fn run_clients<T: 'static>(
     })
 }
 
-/// The first turn of each thread, then the second of each, and so on.
+/// Merges the turns of all threads into one list: the first turn of each thread, then the second of each, and so on.
 pub(super) fn in_rotation(by_thread: Vec<Vec<Turn>>) -> Vec<Turn> {
     let mut turns = Vec::from_iter(by_thread.into_iter().flat_map(|own| own.into_iter().enumerate()));
     turns.sort_by_key(|(place, _)| *place);
@@ -156,10 +161,11 @@ pub(super) struct Connecting<'a> {
 }
 
 impl Connecting<'_> {
-    /// Calls `on_connected` for each client. Returns at the first that fails.
+    /// Gives the clients their turns, a limited number at a time, and calls `on_connected` for each that connects.
+    /// Fails as soon as a client fails, or if none connects within `patience`.
     pub(super) async fn run(self, mut on_connected: impl FnMut()) -> Result<(), TrialError> {
         let Self { turns, threads, what, patience, stop } = self;
-        // Only so many clients can take long enough to make a user wait after a stop signal.
+        // A stop signal interrupts this only if clients share threads. Fewer clients connect too quickly to need that.
         let share_threads = turns.len() > threads;
         let mut connecting =
             stream::iter(turns).map(Turn::give).buffer_unordered(threads.max(CONNECTING_MAX));
@@ -179,7 +185,7 @@ impl Connecting<'_> {
     }
 }
 
-/// The error of a trial that is stopped while it opens its topics or connects its clients.
+/// Returns the error of a trial that is stopped while it opens its topics or connects its clients.
 pub(crate) fn interrupted() -> queuebench_queue::QueueError {
     let reason = "interrupted before all clients had connected".to_owned();
     queuebench_queue::QueueError::Failed { backend: "queuebench", reason }

@@ -1,4 +1,8 @@
 //! Builds the timeline of each open phase from what the threads recorded.
+//!
+//! A timeline cuts a phase into *slices* of time. A *track* gives the waits and the backlog of each slice, for one
+//! sense of "done": acknowledged, received, or taken by a worker. The threads record waits in *bins* by due time, and
+//! count the messages that are done in *ticks*.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +21,7 @@ const BATCH_FACTOR: u64 = 4;
 /// The usual wait is the mean of at least so many messages, so that it has slow work as well as fast.
 const USUAL_MESSAGES_MIN: u64 = 20;
 
-/// One for each phase that was begun; `None` for a closed one, and for one that sends nothing.
+/// Builds a timeline for each phase that was begun. A closed phase, and one that sends nothing, gets `None`.
 pub(super) fn of_phases(
     collected: &Collected,
     plan: &Plan,
@@ -84,12 +88,13 @@ struct Cut<'p> {
 }
 
 impl<'p> Cut<'p> {
-    /// `None` if the phase was stopped before it began.
+    /// Cuts the `time` of a phase into slices. Returns `None` if the phase was stopped before it began.
     fn new(time: Range<Nanos>, slicing: Slicing, schedule: &'p Schedule) -> Option<Self> {
         if time.is_empty() {
             return None;
         }
         let length_ns = slicing.length_ns;
+        // Round to the nearest bin, so that less than half a bin at the start joins the first slice.
         let first_bin = (time.start + length_ns / 2) / length_ns;
         let inner = (1..slicing.count).map(|number| (first_bin + number) * length_ns);
         let mut ends: Vec<Nanos> = inner.filter(|end| end + length_ns / 2 <= time.end).collect();
@@ -101,7 +106,7 @@ impl<'p> Cut<'p> {
         self.ends[self.ends.len() - 1]
     }
 
-    /// The time of each slice.
+    /// Yields the start and end of each slice.
     fn times(&self) -> impl Iterator<Item = Range<Nanos>> {
         let starts = std::iter::once(&self.start).chain(&self.ends);
         starts.zip(&self.ends).map(|(start, end)| *start..*end)
@@ -116,17 +121,18 @@ impl<'p> Cut<'p> {
         self.schedule.slots_within(Duration::from_nanos(at - self.start))
     }
 
-    /// The slices as the record has them.
+    /// Returns the slices for the record: when each ends within the phase, and how many messages were due in it.
     fn slices(&self) -> Vec<Slice> {
         self.times()
             .map(|time| Slice { end_s: seconds(time.end - self.start), due: self.due_within(&time) })
             .collect()
     }
 
-    /// The bins of all threads, one for each slice.
+    /// Merges the bins that all threads recorded for `phase` into one bin for each slice.
     fn bins(&self, threads: &[&WaitRecorder], phase: usize) -> Vec<Bin> {
         let mut slices = vec![Bin::new(0); self.ends.len()];
         for bin in threads.iter().flat_map(|thread| thread.phases[phase].ring.iter().flatten()) {
+            // Bins before the first slice or after the last one join that slice.
             let index = usize::try_from(bin.number.saturating_sub(self.first_bin)).unwrap_or(usize::MAX);
             slices[index.min(self.ends.len() - 1)].absorb(bin);
         }
@@ -142,6 +148,7 @@ struct Done {
 }
 
 impl Done {
+    /// Merges the threads' counts of each tick, and turns them into running totals.
     fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
         let mut by_tick: Vec<(u64, u64)> = threads.iter().flat_map(|thread| &thread.ticks).copied().collect();
         by_tick.sort_unstable();
@@ -153,7 +160,7 @@ impl Done {
         Self { tick_ns, by_tick }
     }
 
-    /// How many were done by a moment. The messages of a tick count as spread evenly over it.
+    /// Returns how many messages were done by the time `at`. Those of a tick count as spread evenly over it.
     fn by(&self, at: Nanos) -> u64 {
         let tick = at / self.tick_ns;
         let before = self.before_tick(tick);
@@ -179,6 +186,7 @@ struct WaitingInVain {
 }
 
 impl WaitingInVain {
+    /// Merges the threads' changes in each tick, and turns them into running totals.
     fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
         let mut by_tick = Vec::from_iter(threads.iter().flat_map(|thread| thread.waiting_in_vain.clone()));
         by_tick.sort_unstable();
@@ -203,7 +211,9 @@ fn share(count: u64, part: u64, whole: u64) -> u64 {
     (count as f64 * part as f64 / whole.max(1) as f64).round() as u64
 }
 
-/// One track for each phase. `copies` is how often each message is recorded.
+/// Builds one track for each phase from what these `threads` recorded, or `None` for a phase without slices. `copies`
+/// is how often each message is recorded, which is once for each consumer group. `until` says what ends a message's
+/// wait.
 fn tracks(
     threads: &[&WaitRecorder],
     cuts: &[Option<Cut<'_>>],
@@ -221,7 +231,7 @@ fn tracks(
         });
     }
     let usual_wait_us = usual_wait_us(&bins, until);
-    // No message is done sooner than this, so the count of a phase is shifted by it.
+    // No message is done sooner than the shortest wait, so a phase's `done` is counted that much later.
     let filled = bins.iter().flatten().filter(|bin| bin.count > 0);
     let shortest_ns = filled.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
 
@@ -231,6 +241,7 @@ fn tracks(
         all.push(cut.as_ref().map(|cut| Track {
             copies,
             usual_wait_us,
+            // The backlog at the start: earlier messages that are not yet done, plus requests that will time out.
             inherited: due_earlier.saturating_sub(done.by(cut.start)) + in_vain.at(cut.start),
             done: done.within(&(cut.start + shortest_ns..cut.end() + shortest_ns)),
             slices: waits(cut, bins, &done, &in_vain, due_earlier),
@@ -254,8 +265,9 @@ struct SliceBacklog<'a> {
 }
 
 impl SliceBacklog<'_> {
+    /// Returns how many messages were due and not done at the time `at`, including requests that later timed out.
     fn at(&self, at: Nanos) -> u64 {
-        // The threads count a slice as a whole. The plan tells when its messages were due.
+        // The threads count only whole slices. Within one, the plan tells which share of its messages was due.
         let due_in_slice = if at == self.time.end {
             self.count
         } else {
@@ -265,7 +277,7 @@ impl SliceBacklog<'_> {
     }
 }
 
-/// The slices of one track. `due_earlier` counts the messages of earlier phases.
+/// Computes the waits and the backlog of each slice of one phase. `due_earlier` counts the messages of earlier phases.
 fn waits(
     cut: &Cut<'_>,
     bins: &[Bin],
@@ -284,6 +296,7 @@ fn waits(
             done,
             in_vain,
         };
+        // The peak of the backlog is sought at both ends of the slice, and at every tick between them.
         let ticks = (time.start.div_ceil(done.tick_ns)..time.end.div_ceil(done.tick_ns))
             .map(|tick| tick * done.tick_ns);
         let moments = [time.start, time.end].into_iter().chain(ticks);
@@ -304,10 +317,12 @@ fn waits(
     all
 }
 
-/// The lowest mean wait of any run of slices with enough messages. A trial without one has the mean of all.
+/// Estimates how long a message takes without a backlog. It joins successive slices until they have enough messages,
+/// and returns the lowest mean wait of those stretches. With too few messages, it returns the mean of all.
 ///
-/// The messages of a batch wait for each other, so only the first shows how long the way to a consumer takes. A batch of
-/// requests may as well be in work at once, and nobody sees that.
+/// A slice with far more messages than the average is a batch. Its messages wait for each other on the way to a
+/// consumer, so each counts with the slice's shortest wait. That is not done for responses, since a server may work on
+/// a whole batch of requests at once.
 fn usual_wait_us(phases: &[Vec<Bin>], until: Until) -> f64 {
     let mut means_us = Vec::new();
     let mut count = 0;

@@ -49,19 +49,23 @@ pub(crate) trait Topic: Send + Sync {
     fn send_dead_letters_to(&self, address: &str) -> bool;
     fn hold_snapshot(&self, duration: Duration) -> Pending<'_, ()>;
     fn declare_group<'a>(&'a self, group: &'a str) -> Pending<'a, ()>;
+    /// Subscribes a consumer that works on jobs.
     fn subscribe(&self, options: SubscribeOptions) -> Pending<'_, Box<dyn Source>>;
+    /// Opens a publisher for dead letters.
     fn sink(&self) -> Pending<'_, Box<dyn Sink>>;
+    /// Runs one producer to its end.
     fn produce(&self, task: ProducerTask) -> Pending<'_, Produced, TrialError>;
+    /// Runs one consumer without jobs to its end.
     fn consume(&self, task: ConsumerTask) -> Pending<'_, Consumed, TrialError>;
 }
 
-/// Each queue as a topic that our consumers read.
+/// Wraps each queue as a `Topic` that our own consumers read, with the default abilities of its backend.
 pub(crate) fn erase<Q: Queue>(queues: &[Arc<Q>]) -> Vec<Arc<dyn Topic>> {
     let Some(first) = queues.first() else { return Vec::new() };
     erase_with(queues, usual_abilities(&**first))
 }
 
-/// Each queue as a topic that our consumers read, and that has these `abilities`.
+/// Wraps each queue as a `Topic` that our own consumers read, with these `abilities`.
 pub(crate) fn erase_with<Q: Queue>(queues: &[Arc<Q>], abilities: Abilities) -> Vec<Arc<dyn Topic>> {
     let mut topics: Vec<Arc<dyn Topic>> = Vec::new();
     for queue in queues {
@@ -70,7 +74,8 @@ pub(crate) fn erase_with<Q: Queue>(queues: &[Arc<Q>], abilities: Abilities) -> V
     topics
 }
 
-/// A queue that has receivers of its own as a topic. Without `abilities`, it has the usual ones.
+/// Wraps a queue that brings its own receivers, such as a user's program, as a `Topic`. Without `abilities`, it gets
+/// the defaults of its backend.
 pub(crate) fn erase_receivers<Q: Queue + Receivers>(
     queue: Arc<Q>,
     abilities: Option<Abilities>,
@@ -79,12 +84,13 @@ pub(crate) fn erase_receivers<Q: Queue + Receivers>(
     Arc::new(Erased { queue: Arc::clone(&queue), abilities, receivers: queue })
 }
 
-/// An open queue does not tell its settings, so it has the abilities of its backend's defaults.
+/// Returns the abilities of the queue's backend under default settings, since an open queue does not tell its own.
 fn usual_abilities(queue: &impl Queue) -> Abilities {
     let usual =
         QueueConfig::fresh(queue.backend(), &QueueSpec { address: None, ..QueueSpec::new("usual", "") });
     let mut abilities = usual.map(|config| config.abilities()).unwrap_or_default();
     abilities.retry = queue.retry_method().or(abilities.retry);
+    // These two depend on the unknown settings, so the defaults must not be blamed for a result.
     abilities.unacknowledged_limit = None;
     abilities.linger = Duration::ZERO;
     abilities

@@ -27,8 +27,10 @@ pub(super) fn add(
     trial.upgrades = measured;
 }
 
-/// The windows before, during and after an upgrade. The first and the last stay within a phase, since another phase
-/// has another load. The time in which the run has the servers rewrite their files is in none of them.
+/// Returns the numbers of the time windows before, during and after the upgrade at `index`.
+///
+/// The periods before and after each stay within one phase, since another phase has another load, and clear of other
+/// upgrades. The time in which the run has the servers rewrite their files belongs to no period.
 fn periods(upgrades: &[Upgrade], index: usize, phases: &[Phase], window_s: f64) -> [Range<u64>; 3] {
     let upgrade = &upgrades[index];
     let prepared_s = upgrade.calm_until_s();
@@ -54,13 +56,13 @@ fn phase_at(phases: &[Phase], at_s: f64) -> Option<&Phase> {
     phases.iter().rfind(|phase| phase.start_s <= at_s)
 }
 
-/// The windows that lie wholly within a time.
+/// Returns the numbers of the windows that lie wholly within `time_s`.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
 fn windows_within(time_s: Range<f64>, window_s: f64) -> Range<u64> {
     (time_s.start / window_s).ceil() as u64..(time_s.end / window_s).floor() as u64
 }
 
-/// The windows that have any part of a time.
+/// Returns the numbers of the windows that overlap `time_s`.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
 fn windows_touching(time_s: Range<f64>, window_s: f64) -> Range<u64> {
     (time_s.start / window_s).floor() as u64..(time_s.end / window_s).ceil() as u64
@@ -74,7 +76,7 @@ fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> 
     }
 }
 
-/// The p95 of some windows together; `None` if they have no message.
+/// Returns the p95 latency of these windows together, or `None` if they have no message.
 #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53 ns")]
 fn p95_us(series: &WindowSeries, windows: &Range<u64>) -> Option<f64> {
     let mut merged = window_histogram();

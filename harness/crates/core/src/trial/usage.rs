@@ -29,7 +29,7 @@ impl OwnUsage {
         Self { network_bytes: Traffic::default().sample(&[process::own_pid()]), ..self }
     }
 
-    /// What was used since `before`, spread over `messages`.
+    /// Returns what the process has used since `before`, with the CPU time also divided by the number of `messages`.
     pub(crate) fn since(&self, before: &Self, messages: u64) -> Usage {
         let usage = Usage {
             cpu_s: Some(self.cpu_s - before.cpu_s),
@@ -47,7 +47,7 @@ fn growth(now: Option<u64>, before: Option<u64>) -> Option<u64> {
     Some(now?.saturating_sub(before?))
 }
 
-/// Lists the figures of this process that the system did not show.
+/// Notes in `trial.not_measured` each figure of this process that the operating system did not provide.
 pub(super) fn list_missing(trial: &mut Trial) {
     let own = trial.resources.harness;
     for (gauge, figure) in [

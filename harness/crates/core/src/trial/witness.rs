@@ -1,7 +1,9 @@
 //! The witness queue shows what a server kept through a fault that made it start again.
 //!
-//! Consumers that keep up receive each message before the server can lose it. So a second queue on the same servers gets
-//! a light load of its own, and is read only afterwards.
+//! Consumers that keep up receive each message before the server can lose it. So a second queue on the same servers
+//! gets a light load of its own, and is read only afterwards.
+//!
+//! Text for users calls the witness the *control queue*. *The load* is the main trial, beside which it runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,25 +29,29 @@ const MESSAGES_MAX: u64 = 50_000;
 /// How long the load can wait between two segments. Its faults come so much later, and the witness must still be there.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Whether a server starts again after consumers have subscribed. An upgrade may last until they do.
+/// Whether a trial needs a witness: a fault restarts a server after consumers have subscribed. Any upgrade counts,
+/// because it may last until they do.
 pub(crate) fn is_needed(profile: &Profile) -> bool {
     let has_upgrade = profile.faults.iter().any(|fault| fault.release().is_some());
     has_upgrade || faults_while_read(profile).any(|fault| fault.can_wipe())
 }
 
-/// Whether the witness must find out what a server has not flushed.
+/// Whether a power cut comes after consumers have subscribed, so that the witness must show what a server had not
+/// flushed.
 pub(crate) fn meets_power_cut(profile: &Profile) -> bool {
     faults_while_read(profile).any(|fault| fault.cuts_power())
 }
 
-/// The faults that come after the first phases in which consumers are absent.
+/// Yields the faults that come once consumers have subscribed, that is, after any opening phases in which they are
+/// absent.
 fn faults_while_read(profile: &Profile) -> impl Iterator<Item = &ScheduledFault> {
     let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
     let unread: Duration = absent.map(|phase| phase.duration.0).sum();
     profile.faults.iter().filter(move |fault| fault.at.0 >= unread)
 }
 
-/// Runs `load` on `loaded` with a witness in `queues` beside it, and judges both as one trial.
+/// Runs the main trial, `load`, and a witness beside it, and returns the main trial's measurement with the witness's
+/// findings added. `loaded` is the main trial's queue, and `queues` are those of the witness.
 pub(crate) fn run_beside(
     queues: &[Arc<dyn Topic>],
     loaded: &dyn Topic,
@@ -55,7 +61,7 @@ pub(crate) fn run_beside(
     load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
 ) -> Result<Measurement, TrialError> {
     let has_power_cut = meets_power_cut(&spec.profile);
-    // In a power cut its messages count as the trial's own. That needs a queue of the subject's kind.
+    // The witness's counts are kept apart from the trial's, unless there is a power cut and both use the same backend.
     let is_apart = !has_power_cut || queues[0].backend() != loaded.backend();
     let highest_rate = if has_power_cut { POWER_CUT_RATE_PER_S } else { RATE_PER_S };
     let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
@@ -64,7 +70,7 @@ pub(crate) fn run_beside(
     let witness = match witness {
         Ok(witness) => witness.trial,
         Err(error) if is_apart => {
-            // The load has its own result, which may well explain this.
+            // Keep the main trial's result, which may well explain why the witness failed.
             outcome.trial.add_fact(Fact::Incomplete(format!("in the control queue, {error}")));
             return Ok(outcome);
         }
@@ -78,15 +84,18 @@ pub(crate) fn run_beside(
         events(Event::Warning { text });
     }
     add_findings(&mut outcome.trial, witness, is_apart, &spec.profile);
+    // Judge the delivery again, so that the witness's findings count.
     let workload = &spec.profile.workload;
     let promise = Ledger::promise_to(workload.has_keys(), loaded.promise());
     outcome.ledger.add_to(&mut outcome.trial, promise, workload.groups);
     Ok(outcome)
 }
 
-/// The trial of a witness with so many `topics`, beside the trial `of_load`.
+/// Derives the configuration of the witness's trial from `of_load`, that of the main trial. `rate` is in messages a
+/// second.
 fn witness_config(of_load: &TrialConfig, rate: u64, topics: usize) -> TrialConfig {
     let mut own_profile = profile(&of_load.profile, rate);
+    // The main trial may wait between its segments, and the witness must outlast those waits.
     let waits = u32::try_from(of_load.profile.segments().len() - 1).expect("validated: at most 64 phases");
     own_profile.phases[0].duration.0 += WAIT_MAX * waits;
     own_profile.workload.topics = topics.try_into().unwrap_or(u16::MAX);
@@ -112,7 +121,8 @@ fn run_both(
     events: &mut dyn FnMut(Event),
     load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
 ) -> Result<(Measurement, Result<Measurement, TrialError>), TrialError> {
-    // A load that waits between segments, or for an upgrade, has no fixed length. The witness then goes on until it is told to end.
+    // A load that waits between segments, or for an upgrade, has no fixed length. The witness then goes on until it is
+    // told to end.
     let is_open_ended = of_load.profile.segments().len() > 1 || of_load.profile.has_rolling_fault();
     let stop = stop.child_token();
     let (begin, orders) = mpsc::channel(1);
@@ -121,19 +131,21 @@ fn run_both(
         let thread = std::thread::Builder::new().name("witness".to_owned());
         let thread = thread.spawn_scoped(scope, || {
             let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
+            // The witness's first event drops `ready`, which ends the wait below.
             let mut ready = Some(ready);
             run_erased(queues, &plan, own, &stop, Some(orders), None, &mut |_| drop(ready.take()))
         })?;
-        // Its first event comes when its queue is ready. That must be before the load, when the disks are flushed.
+        // Wait until the witness's queue is ready. It must exist before the load begins, when the disks are flushed.
         let _: Result<(), _> = is_ready.blocking_recv();
         let mut begin = Some(begin);
         let outcome = load(&mut |event| {
             if let Event::Started { at_ns, .. } = event
                 && let Some(begin) = begin.take()
             {
-                // Without further orders, it ends by its own counts.
+                // Start the witness at the same time. It gets no further orders, so it ends by its own counts.
                 let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
             }
+            // The main load is over, so tell the witness to stop sending.
             if is_open_ended && matches!(event, Event::Draining { .. }) {
                 own.load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
             }
@@ -148,7 +160,8 @@ fn run_both(
     })
 }
 
-/// Adds the evidence, the losses and the verdict of the `witness` to the `trial` of the `load`.
+/// Adds the evidence, the losses and the verdict of the `witness` to the main `trial`, whose profile is `load`.
+/// `is_apart` keeps the witness's counts out of the trial's own.
 fn add_findings(trial: &mut Trial, witness: Trial, is_apart: bool, load: &Profile) {
     if let Some(mut evidence) = witness.evidence.clone() {
         for message in &mut evidence.messages {
@@ -168,9 +181,9 @@ fn add_findings(trial: &mut Trial, witness: Trial, is_apart: bool, load: &Profil
         Some(Witness { delivery: witness.delivery, not_verified, is_apart, before_fault, violation_kinds });
 }
 
-/// How many messages the witness had stored at the first fault that can wipe them.
+/// Returns how many messages of the witness were acknowledged before the first fault that can wipe a server's data.
 ///
-/// A lower bound: it counts whole windows, and a fault may come later than planned.
+/// This is a lower bound: it counts only whole windows of the time series, and a fault may come later than planned.
 fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
     let first = load.faults.iter().filter(|fault| fault.can_wipe()).map(|fault| fault.at.0).min();
     let first_s = first.unwrap_or_default().as_secs_f64();
@@ -181,7 +194,8 @@ fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
         .sum()
 }
 
-/// The profile of a witness: one phase as long as the `load`, with the faults of its servers, and read only afterwards.
+/// Builds the profile of a witness: one phase as long as the main `load`, at `rate` messages a second, with the same
+/// faults of servers. Its consumers are absent, so the queue is read only afterwards.
 pub(crate) fn profile(load: &Profile, rate: u64) -> Profile {
     let text = format!(
         "name = 'witness'\nworkload.payload = '128B'\n\

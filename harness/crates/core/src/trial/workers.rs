@@ -37,14 +37,16 @@ pub(super) struct WorkerPool {
     has_faults: bool,
 }
 
-/// The highest of some threads' latencies; `None` while all are 0.
+/// Returns the highest of some threads' latencies in microseconds, or `None` while all are 0, which means not measured
+/// yet.
 #[expect(clippy::cast_precision_loss, reason = "a latency far below 2^53 ns")]
 fn highest_us<'a>(latencies_ns: impl Iterator<Item = &'a AtomicU64>) -> Option<f64> {
     let highest_ns = latencies_ns.map(|ns| ns.load(Ordering::Relaxed)).max().unwrap_or(0);
     if highest_ns == 0 { None } else { Some(highest_ns as f64 / 1e3) }
 }
 
-/// Deals the producers of this shard to threads, and starts those. Each producer connects at its turn.
+/// Deals the producers of this shard to threads, and starts the threads. Returns them with a `Turn` for each producer,
+/// which connects only when the caller gives it that turn.
 fn start_producers(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
@@ -77,6 +79,7 @@ impl WorkerPool {
     ) -> Result<Self, TrialError> {
         let workload = &trial.profile.workload;
         let signals = Signals::new(trial, Jobs::prepare(topics, plan, trial)?);
+        // If a step below fails, dropping this guard stops the consumers that have started.
         let stop_on_error = signals.stop.clone().drop_guard();
         let (consumers, turns) = Setup { topics, plan, trial, windows, clocks, signals: &signals }.start()?;
         let clients = turns.len() + usize::from(workload.all_producers());
@@ -129,7 +132,8 @@ impl WorkerPool {
         }
     }
 
-    /// What was sent, has not failed, and is not yet received, as a mean of the groups.
+    /// Returns how many messages were sent, have not failed, and are not yet received, as a mean over the groups. It
+    /// can be negative, since a message with an unknown outcome may arrive, and so may one from another shard.
     fn backlog(&self) -> i64 {
         let failed = self.rejected() + self.unknown();
         let owed = self.sent().saturating_sub(failed);
@@ -164,7 +168,7 @@ impl WorkerPool {
         all.map(|received| Progress::read(&received.done)).sum()
     }
 
-    /// Acknowledged and not yet received, for each group.
+    /// Yields, for each group, how many acknowledged messages it has not yet received.
     fn backlogs(&self) -> impl Iterator<Item = u64> {
         let acknowledged = self.acknowledged();
         (0..self.groups).map(move |group| acknowledged.saturating_sub(self.received_by(group)))
@@ -175,18 +179,18 @@ impl WorkerPool {
         on_each_thread.map(|received| Progress::read(&received.done)).sum()
     }
 
-    /// Acknowledged and not yet received, over all groups.
+    /// Returns how many acknowledged messages are not yet received, summed over the groups.
     pub(super) fn outstanding(&self) -> u64 {
         self.backlogs().sum()
     }
 
-    /// The same for the group that is furthest behind.
+    /// Returns how many acknowledged messages the group that is furthest behind has not yet received.
     pub(super) fn largest_backlog(&self) -> u64 {
         self.backlogs().max().unwrap_or(0)
     }
 
-    /// Whether every group has received every acknowledged message. It compares the ledgers, so a message with an unknown
-    /// outcome cannot stand in for a missing one, as it can in [`outstanding`](Self::outstanding).
+    /// Whether every group has received every acknowledged message. It compares the ledgers, so a message with an
+    /// unknown outcome cannot stand in for a missing one, as it can in [`outstanding`](Self::outstanding).
     pub(super) fn has_received_all_acknowledged(&self) -> bool {
         let received = self.sequences_received();
         let nothing = SeqSet::default();
@@ -204,7 +208,7 @@ impl WorkerPool {
         true
     }
 
-    /// What the consumers' ledgers have by now, by group and producer.
+    /// Returns the sequence numbers that the consumers have received so far, keyed by group and producer.
     fn sequences_received(&self) -> BTreeMap<(u16, u16), SeqSet> {
         let mut received = BTreeMap::<_, SeqSet>::new();
         for ledger in self.consumers.iter().flat_map(|thread| &thread.ledgers) {
@@ -216,11 +220,12 @@ impl WorkerPool {
         received
     }
 
-    /// What is outstanding by the counts, and how long no message has come.
+    /// Returns how many messages are outstanding by the counts, and for how long none has arrived.
     pub(super) fn arrival(&self) -> Arrival {
         let quiet_ns = clock::now().saturating_sub(self.signals.last_received.load(Ordering::Relaxed));
         Arrival {
             outstanding: self.outstanding(),
+            // Duplicates after a fault, and messages with an unknown outcome, can hide missing ones in the counts.
             counts_uncertain: self.has_faults || self.unknown() > 0,
             quiet: Duration::from_nanos(quiet_ns),
         }
@@ -239,16 +244,21 @@ impl WorkerPool {
         }
     }
 
-    /// How many messages were sent and how many have an outcome; `None` if all have.
+    /// Returns how many messages were sent and how many have an outcome, or `None` if no message awaits its outcome.
+    /// The same answer twice means that the producers are stuck.
     pub(super) fn progress_of_waiting_producers(&self) -> Option<[u64; 2]> {
         let settled = self.settled();
         let sent = self.sent();
         if settled < sent { Some([sent, settled]) } else { None }
     }
 
-    /// Waits until at most `level` messages are outstanding in each group. Of the first `due()` messages, those without
-    /// an outcome count too: a server that is behind with the publishes has that part of a backlog still to take.
-    /// Returns how many were received since the count `before`, and when that was; `None` if no consumer is left.
+    /// Waits until at most `level` messages are outstanding in each group, or until `stop`.
+    ///
+    /// `due` returns how many messages had to be sent for the backlog. Those without an outcome count as outstanding
+    /// too, since a server that is behind has yet to take them.
+    ///
+    /// Returns how many messages were received beyond the earlier total `before`, and the time at which the wait ended.
+    /// Returns `None` if all consumers have failed.
     pub(super) async fn wait_until_outstanding(
         &self,
         level: u64,
@@ -302,10 +312,12 @@ impl WorkerPool {
     }
 }
 
-/// How long to wait before the next look at a drain that has `received` so many messages within `elapsed`, and has so many `left`.
+/// Returns how long to sleep before checking a drain again. It has `received` messages within `elapsed`, and has `left`
+/// to go.
 ///
-/// Waking often would show in the CPU per message of a slow drain. So the pause is a quarter of the time that is left at the rate so
-/// far. It is at most a twentieth of the time that has passed, which bounds the error to 5 % if the rate changes.
+/// Waking often would show in the CPU per message of a slow drain. So the pause is about a quarter of the time that is
+/// left at the rate so far. It is at most a twentieth of the time that has passed, which bounds the error to 5 % if the
+/// rate changes.
 fn pause_in_drain(elapsed: Duration, received: u64, left: u64) -> Duration {
     let received_for_each_left = received / (left + 1);
     let divisor = u32::try_from(4 * received_for_each_left).unwrap_or(u32::MAX).max(20);
