@@ -23,6 +23,9 @@
 //!
 //! The servers stay up between trials. The testbed replaces them only after a trial that may have damaged them: one that failed,
 //! broke a guarantee, lost a server or its queue, or had a power cut or a full or failing disk.
+//!
+//! A *subject* is a system under test. A *part* is a point together with its journal. A *stage* is one go through the
+//! engine: the first trials, the search for headroom, or the soak test.
 
 use std::rc::Rc;
 
@@ -53,7 +56,8 @@ use testbed::servers::log_names::LogNames;
 use testbed::servers::{Provisioning, Servers};
 use trial::remote::Machines;
 
-/// Refuses a program that the user has not allowed, and a server that this build lacks.
+/// Fails if the experiment would start a program that the user has not allowed, or needs a server that this build
+/// lacks.
 pub(crate) fn refuse_what_cannot_start(experiment: &Experiment) -> anyhow::Result<()> {
     if !experiment.allow_programs {
         programs::refuse(experiment)?;
@@ -62,13 +66,16 @@ pub(crate) fn refuse_what_cannot_start(experiment: &Experiment) -> anyhow::Resul
     Ok(())
 }
 
-/// Runs a command, on this machine or on those that it names. `None` if it was stopped before it had a folder.
+/// Runs an experiment, on this machine or on the machines that it names. Returns `None` if a stop signal came before
+/// the run had a folder.
 pub(crate) async fn run_experiment(
     mut experiment: Experiment,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<RunReport>> {
     refuse_what_cannot_start(&experiment)?;
+    // `whereabouts` is set if a queuebench on another machine (the runner) has sent this process its whole command. The
+    // runner has already shown the user the notices below.
     if experiment.whereabouts.is_some() {
         // This process runs the command of a runner on another machine, which has announced the load.
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
@@ -80,12 +87,15 @@ pub(crate) async fn run_experiment(
     let of_environment = experiment.sources.named_by_environment(subjects);
     // The last point of a sweep usually has its heaviest load.
     let heaviest = experiment.points.last().map_or(profile, |point| &point.profile);
+    // Warn of load on servers that are not on this machine. On a terminal, the user has a moment to cancel.
     if !remote_servers::announce(&of_environment, heaviest, stop).await {
         return Ok(None);
     }
+    // A placement names the machines that generate the load. Without one, everything runs here.
     let Some(mut placement) = experiment.placement.take() else {
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     };
+    // `whole` is present if one other machine runs the entire command, and not only the shards.
     let whole = placement.whole.take();
     let machines = Rc::new(Machines::new(placement, ui, stop));
     let report = match (machines.start().await, whole) {
@@ -98,7 +108,7 @@ pub(crate) async fn run_experiment(
     report
 }
 
-/// Runs all trials and draws the report. The shards run on `machines` if there are any.
+/// Runs all trials and draws the report. The shards run on `machines`, or on this machine if that is `None`.
 async fn run_on(
     mut experiment: Experiment,
     machines: Option<Rc<Machines>>,
@@ -106,7 +116,7 @@ async fn run_on(
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
     let forecast = experiment::preview::forecast(&experiment);
-    // From here on the parts own the points, and free their traces once those are in the folder.
+    // The points move into the parts, so that a trace's memory can be freed once its copy is in the run's folder.
     let points = std::mem::take(&mut experiment.points);
     let whole = begin_journal(&experiment, machines.as_deref(), ui).await?;
     let output = Rc::clone(&whole.output);
@@ -128,14 +138,14 @@ async fn run_on(
     // Stop every server that was started, also after an error.
     engine.testbed.clear().await;
     if let Err(error) = measured {
-        // A run that was given a wrong name has measured nothing, and leaves no folder.
+        // The user named a destination that the server lacks. Nothing was measured, so the run leaves no folder.
         if error.is::<crate::admission::Misnamed>() {
             let _ = std::fs::remove_dir_all(&output.folder);
         }
         return Err(error);
     }
     ui.stop_logging();
-    // The user's code may have failed in a warm-up, of which no journal hears.
+    // The user's code may have failed in a warm-up, and a warm-up's failure is not recorded in any journal.
     if let Some(failure) = engine.testbed.user_code.failure() {
         for part in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
             part.journal.failures.push(failure.to_owned());
@@ -144,7 +154,8 @@ async fn run_on(
     finish(&engine, sweep, &experiment.axes, parts)
 }
 
-/// Creates the run's folder with its log and its empty record, unless the baseline does not fit this load or machine.
+/// Creates the run's folder with its log and its empty record. Fails before that if the user gave a baseline (an
+/// earlier run to compare with) that does not fit this load or machine.
 async fn begin_journal(
     experiment: &Experiment,
     machines: Option<&Machines>,
@@ -152,6 +163,7 @@ async fn begin_journal(
 ) -> anyhow::Result<Journal> {
     let short_id = short_id(experiment.seed);
     let id = RunFolder::id_of(jiff::Timestamp::now(), &experiment.profile.name, &short_id);
+    // The record gets the profile with its secrets masked.
     let profile = secrets::shown(&experiment.profile)?;
     let environment = match machines {
         Some(machines) => machines.environment().await?,
@@ -173,7 +185,7 @@ async fn begin_journal(
     Journal::begin(record, folder, short_id)
 }
 
-/// A testbed whose servers will be large enough for all `points`. None of them starts yet.
+/// Creates a testbed whose servers will be large enough for all `points`. No server starts yet.
 fn set_up_testbed(
     experiment: &Experiment,
     points: &[Point],
@@ -202,8 +214,9 @@ fn set_up_testbed(
     testbed
 }
 
-/// Gives each point a journal. The only point of a plain run takes `whole`. The points of a sweep get folders below it, and
-/// `whole` is returned beside them.
+/// Gives each point a journal, and returns the sweep's own journal and the parts. `whole` is the journal of the run.
+/// Without `axes` there is no sweep: the only point takes `whole`, and the first value is `None`. In a sweep, each
+/// point gets a folder below that of `whole`.
 fn begin_parts(
     whole: Journal,
     axes: &[Axis],
@@ -220,7 +233,8 @@ fn begin_parts(
     Ok((Some(whole), parts))
 }
 
-/// Writes the profiles that repeat the run and each of its points into their folders. Returns remarks for the user.
+/// Writes into the folders of the run and of each point a profile with which the user can repeat it. `sweep` is `None`
+/// in a run with a single point. Returns remarks for the user.
 fn write_profiles(
     experiment: &Experiment,
     sweep: Option<&Journal>,
@@ -242,7 +256,8 @@ fn write_profiles(
     writer.finish(&experiment.profile, &experiment.subjects, axes)
 }
 
-/// Writes one copy of a trace for all points that read it alike, and has their profiles name that copy.
+/// Copies each trace (a file of recorded traffic to replay) into the run's folder, and makes the profiles name the
+/// copy. Points with the same trace and the same phases share one copy.
 fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
     let mut copies = Vec::new();
     for Part { point, journal } in parts {
@@ -259,7 +274,7 @@ fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs the first stage of all parts together, and then the later stages of each.
+/// Runs the first trials of all parts together, and then each part's search for headroom and soak test.
 async fn measure(
     engine: &mut Engine<'_, impl AnyTestbed>,
     axes: &[Axis],
@@ -274,7 +289,8 @@ async fn measure(
     Ok(())
 }
 
-/// The schedule of a run's first stage: a search, rounds, or rounds with the climbs of a curve between them.
+/// Chooses the schedule of a run's first stage: a capacity search, rounds (each gives every subject one trial), or
+/// rounds with climbs (trials that step through rising rates to measure a curve) between them.
 fn first_schedule(experiment: &Experiment, axes: &[Axis], parts: &[Part]) -> Box<dyn Schedule> {
     if let Task::Capacity(task) = &experiment.task {
         return Box::new(Searches::new(task.clone(), None));
@@ -290,7 +306,8 @@ fn first_schedule(experiment: &Experiment, axes: &[Axis], parts: &[Part]) -> Box
     }
 }
 
-/// Judges each part and draws its report. The journal of a `sweep` then sums its points up.
+/// Judges each part and draws its report. Without a `sweep`, it returns the report of the only part. With one, it adds
+/// all parts to the sweep's journal and returns the report of the whole sweep.
 fn finish(
     engine: &Engine<'_, impl AnyTestbed>,
     sweep: Option<Journal>,
@@ -306,9 +323,11 @@ fn finish(
     for part in parts {
         let label = sweep::label(axes, &part.point.values);
         let point = whole.add_part(engine.finish(part, gates)?, &label);
+        // All points ran on the same machine with the same calibration, so the sweep takes both from any point.
         whole.record.environment = point.environment.clone();
         whole.record.calibration = point.calibration;
         if point.calibration.is_some() {
+            // This adds a warning only if the calibration was a short one.
             whole.warn(engine.experiment.calibration_length().warning());
         }
         for skipped in &point.skipped {

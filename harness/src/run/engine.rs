@@ -1,7 +1,11 @@
-//! The loop that every run goes through. It starts the servers, checks that each system may get the load, warms it up, and then runs
-//! the trials that a schedule chooses.
+//! The loop that every run goes through. It starts the servers, checks that each system may get the load, warms it up,
+//! and then runs the trials that a schedule chooses.
 //!
 //! A run goes through it once for its trials or its capacity search. The search for headroom and the soak test each go through it again.
+//!
+//! Each go through the loop is a *stage*. A *subject* is a system under test, a *point* is one complete load (a sweep
+//! has several), and a *benchmark* is one subject at one point. The *calibration* measures the harness's own cost and
+//! delay.
 
 use std::rc::Rc;
 use std::time::Instant;
@@ -36,9 +40,10 @@ pub(crate) use report::RunReport;
 use schedule::{Extent, Purpose, Schedule, Step, Turn};
 
 const INTERRUPTED: &str = "the run was interrupted";
-/// Why a hold that is due has no result. A killed run leaves this in its record.
+/// The reason recorded for a planned soak test that has no result. A killed run leaves this in its record.
 const ENDED_EARLY: &str = "the run ended early";
-/// After the results in a terminal's table are computed, they stay for at least so many times as long as that took.
+/// The results in a terminal's table are computed again only after this many times as long as the last computation
+/// took.
 const RESULTS_PAUSES: u32 = 20;
 
 pub(crate) struct Engine<'s, S> {
@@ -48,7 +53,8 @@ pub(crate) struct Engine<'s, S> {
     /// When the servers were built; `None` before the first stage.
     built: Option<Instant>,
     trials_begun: usize,
-    /// When the table may next get the results so far. `None` in a follow-up, whose record has only a part of them.
+    /// When the terminal's table may next get the results so far. `None` without a table, and in a later stage, whose
+    /// record has only some of the results.
     results_due: Option<Instant>,
 }
 
@@ -63,14 +69,15 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Self { experiment, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
     }
 
-    /// Runs one stage: it prepares the servers of these parts, and tries their benchmarks for as long as the schedule asks.
-    /// The first stage of a run also builds the servers and calibrates.
+    /// Runs one stage: prepares the servers of the `parts`, and runs trials of their benchmarks for as long as the
+    /// schedule asks. The first stage of a run also builds the servers and calibrates.
     pub(crate) async fn run_stage(
         &mut self,
         parts: &mut [Part],
         schedule: &mut dyn Schedule,
     ) -> anyhow::Result<()> {
         let mut benchmarks = self.possible_benchmarks(parts);
+        // `built` is set below, when the first stage has built the servers.
         let is_first = self.built.is_none();
         let is_one_at_a_time = is_first && self.runs_one_at_a_time();
         let shows_results = is_first && self.testbed.ui().has_table();
@@ -82,6 +89,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 
         let mut ticks_at_start = None;
         while !benchmarks.is_empty() {
+            // Usually all benchmarks form one batch, and this loop runs once.
             let batch_size = if is_one_at_a_time { 1 } else { benchmarks.len() };
             let ready = self.admit(benchmarks.drain(..batch_size).collect(), parts).await?;
             if self.is_over(parts) {
@@ -93,7 +101,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             for benchmark in &ready {
                 self.testbed.ui().add_subject(&benchmark.request.name);
             }
-            // The count begins here: minutes of building servers would dilute the stolen share.
+            // Start counting the CPU time that a hypervisor steals. Minutes of building servers would dilute its share.
             if ticks_at_start.is_none() && self.testbed.is_this_machine() {
                 ticks_at_start = CpuTicks::now();
             }
@@ -105,11 +113,13 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             }
             Box::pin(self.follow_schedule(schedule, &ready, parts, built)).await?;
             if is_one_at_a_time {
+                // Stop this benchmark's servers, so that the next benchmark has the machine to itself.
                 self.testbed.clear().await;
             }
         }
 
         for Part { journal, .. } in parts {
+            // Trials that were held back in case a later one replaced them become final.
             journal.keep_candidates();
             schedule.end(&mut journal.record);
             self.record_calibration(journal);
@@ -119,21 +129,23 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Ok(())
     }
 
-    /// Whether each benchmark of the first stage has the machine to itself, from the start of its servers to their stop. A
-    /// server that recovers from a disk fault needs the cores that dozens of idle ones would take.
+    /// Whether each benchmark of the first stage has the machine to itself, from the start of its servers to their
+    /// stop. That is so in a run of a single round with disk faults: a server that recovers from such a fault needs the
+    /// cores that dozens of idle servers would take.
     fn runs_one_at_a_time(&self) -> bool {
         let Experiment { task, profile, .. } = self.experiment;
         matches!(task, Task::Rounds) && profile.trials == 1 && profile.breaks_disks()
     }
 
-    /// Whether the calibration comes before the servers start, while the machine is idle. Servers are busy for a second or
-    /// two after their start, so without a warm-up it comes between their start and their first trial instead.
+    /// Whether the run calibrates before the servers start, while the machine is idle. A run without a warm-up
+    /// calibrates between the servers' start and the first trial instead, which lets the servers get over the busy
+    /// second or two after their start.
     fn calibrates_first(&self) -> bool {
         self.runs_one_at_a_time() || !self.experiment.profile.warm_up_limit().is_zero()
     }
 
-    /// Whether to calibrate just before the first trial. An earlier calibration may have been disturbed: a first run begins
-    /// right after its build, which keeps the machine busy for some seconds more.
+    /// Whether to calibrate just before the first trial: if the run has not calibrated earlier, or other work disturbed
+    /// that calibration. A first run begins right after its build, which keeps the machine busy for some seconds more.
     fn needs_late_calibration(&self) -> bool {
         let profile = &self.experiment.profile;
         !self.calibrates_first()
@@ -148,13 +160,14 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
         let starts_early = !self.runs_one_at_a_time();
         Box::pin(self.testbed.prepare(benchmarks, starts_early)).await;
-        // A version that cannot be had ends the run. Only those benchmarks go on, so that their admission says so.
+        // If a requested server version cannot be obtained, the run must end. Keep only the benchmarks that lack their
+        // version: `admit` reports them as missing, and no other server is started in vain.
         if benchmarks.iter().any(|benchmark| self.testbed.lacks_version(benchmark)) {
             benchmarks.retain(|benchmark| self.testbed.lacks_version(benchmark));
         }
     }
 
-    /// Saves a record with what is known of the servers by now.
+    /// Adds what is known of the servers so far to the journal's record, and saves the record.
     fn save(&self, journal: &mut Journal) -> anyhow::Result<()> {
         self.testbed.annotate(&mut journal.record);
         journal.save()
@@ -165,10 +178,11 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         self.testbed.is_stopped() || parts.iter().any(|part| !part.journal.missing.is_empty())
     }
 
-    /// One benchmark for each subject of each part. A subject that cannot do what its load asks is skipped here, before its
-    /// servers are built.
+    /// Returns one benchmark for each subject of each part. A subject that cannot do what its load asks is recorded as
+    /// skipped instead, before its servers are built.
     fn possible_benchmarks(&self, parts: &mut [Part]) -> Vec<Benchmark> {
         let Experiment { task, profile, require, .. } = self.experiment;
+        // With `trials = "auto"` the rounds have a time budget, which also limits the warm-up.
         let is_on_budget = matches!(task, Task::Rounds) && profile.trials == Profile::AUTO_TRIALS;
         let mut benchmarks = Vec::new();
         for (index, Part { point, journal }) in parts.iter_mut().enumerate() {
@@ -189,8 +203,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         benchmarks
     }
 
-    /// Starts the servers of each benchmark, and records its subject or why that is skipped. Returns the benchmarks that may
-    /// get the load.
+    /// Starts the servers of each benchmark, and adds its subject to the record or records why it is skipped. Returns
+    /// the benchmarks that may get the load. An error ends the whole run.
     async fn admit(
         &mut self,
         benchmarks: Vec<Benchmark>,
@@ -209,13 +223,15 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     }
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
+                    // Allowances are the user's limits that permit some messages to fail.
                     subject.allowances = self.experiment.allowances();
                     subject.worker_limit_per_s = benchmark.profile.worker_limit_per_s();
                     journal.record.subjects.push(subject);
                     ready.push(benchmark);
                 }
                 Err(skip) => {
-                    // A subject whose version cannot be had counts as required.
+                    // A subject whose server version cannot be obtained counts as required, so skipping it ends the
+                    // run.
                     let lacks_version = self.testbed.lacks_version(&benchmark);
                     let required =
                         if lacks_version { std::slice::from_ref(name) } else { &self.experiment.require };
@@ -230,7 +246,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Ok(ready)
     }
 
-    /// Warms the benchmarks up, and records that. The last point goes first, since it usually has the heaviest load.
+    /// Warms the benchmarks up, and records how each warm-up went. The last point goes first, since it usually has the
+    /// heaviest load, and servers that several points share are warmed up only once.
     async fn warm_up(&mut self, benchmarks: &[Benchmark], parts: &mut [Part]) {
         for benchmark in benchmarks.chunk_by(|a, b| a.point == b.point).rev().flatten() {
             if let Some(warm_up) = Box::pin(self.testbed.warm_up(benchmark)).await {
@@ -239,7 +256,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
     }
 
-    /// Measures the harness itself, and keeps the least disturbed result of the run. A short calibration is not repeated.
+    /// Measures the harness itself, and keeps the least disturbed result of the run. A short calibration, which a run
+    /// gets if it compares no speeds, is not repeated. A failure is noted in the journal, and the run goes on.
     async fn calibrate(&mut self, journal: &mut Journal) {
         let length = self.experiment.calibration_length();
         if length == calibrate::Length::Short && self.calibration.is_some() {
@@ -254,6 +272,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         self.record_calibration(journal);
     }
 
+    /// Copies the calibration into the journal's record, with a warning if it was a short one.
     fn record_calibration(&self, journal: &mut Journal) {
         journal.record.calibration = self.calibration;
         if self.calibration.is_some() {
@@ -261,8 +280,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
     }
 
-    /// Does each step that the schedule asks for, until it ends or a stop signal comes. The schedule's time counts from
-    /// when the servers were `built`.
+    /// Does each step that the schedule asks for, until the schedule ends or a stop signal comes. The schedule's time
+    /// counts from `built`, the moment when the servers were built.
     async fn follow_schedule(
         &mut self,
         schedule: &mut dyn Schedule,
@@ -290,7 +309,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Ok(())
     }
 
-    /// Runs one trial, and gives its result to the schedule, the user and the journal.
+    /// Runs the trial that `turn` describes, and gives its result to the schedule, the user and the journal.
     async fn take_turn(
         &mut self,
         turn: &Turn,
@@ -300,11 +319,13 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         built: Instant,
     ) -> anyhow::Result<()> {
         let name = &benchmark.request.name;
-        // Climbs are not counted, so that the progress of the rounds counts towards their own total.
+        // The progress shows "trial n of total", and that total has no climbs (the trials of a curve).
         if !matches!(turn.purpose, Purpose::Climb { .. }) {
             self.trials_begun += 1;
         }
         let bar = open_bar(self.testbed.ui(), name, turn, self.trials_begun, built);
+        // `label` makes the names of the trial's queues and files unique. `index` is the round, or 0 outside the
+        // rounds.
         let (label, index) = match turn.purpose {
             Purpose::Round { round, .. } => (round.to_string(), round),
             Purpose::Climb { number } => (format!("curve-{number}"), 0),
@@ -319,8 +340,11 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         };
 
         if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
+            // Add what the shards could not know, before the schedule judges the trial.
             journal.complete(name, finished);
         }
+        // `keep` says whether the trial counts for the subject's figures. `verdict` is the schedule's line for the
+        // user.
         let (keep, verdict) = schedule.tell(benchmark, turn, &result, &mut journal.record);
         close_bar(&bar, &result, verdict.as_deref(), &journal.record);
         journal.add_trial(name, &turn.purpose, result, keep);
@@ -329,16 +353,19 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Ok(())
     }
 
-    /// Puts the results so far into the terminal's table, if they are due. Call it between trials, where it disturbs none.
+    /// Puts the results so far into the terminal's table, unless the last update was too recent. Call it only between
+    /// trials, since computing the results would disturb one.
     fn show_results(&mut self, journal: &Journal) {
         let began = self.testbed.now();
         if self.results_due.is_some_and(|due| due <= began) {
             self.testbed.ui().show_results(so_far(&summarized(&journal.record).into()));
+            // Pause in proportion to the time that this took, so that updates stay a small share of the run.
             self.results_due = Some(began + (self.testbed.now() - began) * RESULTS_PAUSES);
         }
     }
 
-    /// Runs one trial, on fresh servers if it needs them. `None` if a stop signal came while those started.
+    /// Runs one trial, on fresh servers if it needs them. Returns `None` if such a trial failed after a stop signal:
+    /// the signal has probably broken off the servers' start, which is no failure of the subject.
     async fn run_trial(
         &mut self,
         benchmark: &Benchmark,
@@ -364,7 +391,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Some(result)
     }
 
-    /// Judges a part and draws its report. Without `gates`, neither they nor growth are checked.
+    /// Judges a part and draws its report. `gates` are the user's pass/fail limits. With `None`, neither gates nor the
+    /// growth of the subject's resources over time are checked.
     pub(crate) fn finish(&self, part: Part, gates: Option<&Gates>) -> anyhow::Result<RunReport> {
         let Part { point, mut journal } = part;
         let is_interrupted = self.testbed.is_stopped();
@@ -375,7 +403,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     }
 }
 
-/// The progress bar of a trial of the subject `name`. `number` counts the trials of the run.
+/// Opens the progress bar for a trial of the subject `name`. `number` counts the trials of the run, and a time budget
+/// counts from `built`.
 fn open_bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> TrialBar {
     let planned = turn.profile.planned_duration();
     match turn.purpose {
@@ -383,6 +412,7 @@ fn open_bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> 
             ui.trial(name, round + 1, number, total, planned)
         }
         Purpose::Round { round, extent: Extent::Budget(budget) } => {
+            // The total is unknown (0), so the bar shows what is left of the budget.
             ui.trial(name, round + 1, number, 0, planned).within(budget.saturating_sub(built.elapsed()))
         }
         Purpose::Probe { rate_per_s, kind } => {
@@ -405,6 +435,7 @@ fn close_bar(bar: &TrialBar, result: &TrialResult, verdict: Option<&str>, record
         TrialResult::Failed(reason) => return bar.fail(reason),
     };
     if let Some(verdict) = verdict {
+        // A routine line only repeats what the terminal's table has. An interrupted or broken trial must stand out.
         let is_routine = matches!(result, TrialResult::Whole(_)) && !trial.is_broken();
         if is_routine {
             bar.end_routine(verdict);

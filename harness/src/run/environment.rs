@@ -6,7 +6,8 @@ use queuebench_os::{cpu, machine};
 use queuebench_reports::record::{ContainerEngine, Environment};
 use queuebench_testcontainers::Storage;
 
-/// Collects what can be read about this machine without privileges, and leaves the rest empty.
+/// Describes this machine, its container engine, and the file system under the folder `out`. What cannot be read
+/// without privileges stays empty.
 pub(crate) async fn gather(out: &Path) -> Environment {
     Environment {
         container_engine: container_engine().await,
@@ -15,7 +16,7 @@ pub(crate) async fn gather(out: &Path) -> Environment {
     }
 }
 
-/// The same for a machine that only generates load.
+/// Describes this machine without its container engine and file system, which do not matter if it only generates load.
 pub(crate) fn of_machine() -> Environment {
     let found = machine::describe();
     Environment {
@@ -40,11 +41,13 @@ pub(crate) fn of_machine() -> Environment {
 pub(super) struct CpuTicks(cpu::Demand);
 
 impl CpuTicks {
+    /// Reads the counters. Returns `None` if the operating system does not give them.
     pub(super) fn now() -> Option<Self> {
         cpu::demand().map(Self)
     }
 
-    /// The share of the CPU time demanded since `self` that the hypervisor gave to other guests.
+    /// Returns the share of the CPU time demanded since this reading that the hypervisor gave to other guests. Returns
+    /// `None` if the counters cannot be read or have not moved.
     #[expect(clippy::cast_precision_loss, reason = "ticks of a run")]
     pub(super) fn stolen_since(self) -> Option<f64> {
         let now = cpu::demand()?;

@@ -1,4 +1,7 @@
 //! The testbed: the servers or machines on which all benchmarks of an experiment are tried. It keeps no results.
+//!
+//! A *subject* is a system under test, and a *benchmark* is a subject with a complete load. A *deployment* is how a
+//! subject's servers are set up, such as their version, replicas and settings.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -44,9 +47,9 @@ use warm_up::WarmUp;
 
 pub(crate) struct Testbed {
     pub(crate) servers: Servers,
-    /// With these, the run starts no server and reaches none.
+    /// The other machines that generate the load. If there are any, this process starts no server and connects to none.
     pub(crate) machines: Option<Rc<Machines>>,
-    /// Present if this machine runs the whole command of a runner.
+    /// Present if a queuebench on another machine has sent this machine its whole command to run.
     pub(crate) whereabouts: Option<Whereabouts>,
     /// Whether the run has one subject, and no sweep.
     pub(crate) has_one_benchmark: bool,
@@ -57,7 +60,7 @@ pub(crate) struct Testbed {
     pub(crate) seed: u64,
     /// The subjects whose servers were started, each once for each of its deployments.
     pub(crate) started: Vec<SubjectRequest>,
-    /// Those of them that have had their warm-up.
+    /// The started subjects that have had their warm-up.
     warm: Vec<SubjectRequest>,
     usage_locks: Vec<UsageLock>,
 }
@@ -108,8 +111,8 @@ impl Testbed {
         }
     }
 
-    /// A subject's part in the names of its trials' files. Where names differ only in what a file's name leaves out, the second
-    /// subject gets `~2`, and so on.
+    /// Returns the subject's name as it appears in the names of its trials' files. That form drops special characters,
+    /// so two subjects can clash: the second then gets `~2`, and so on.
     fn file_stem(&self, request: &SubjectRequest) -> String {
         let plain = request.plain_name();
         let earlier_namesakes: BTreeSet<&str> = self
@@ -129,7 +132,8 @@ impl Testbed {
         benchmark: &Benchmark,
     ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
         let Benchmark { request, profile, .. } = benchmark;
-        // Load machines bring their own servers, and report on them.
+        // With load machines, one of them connects to the servers and examines them, and `probed` is its report.
+        // Otherwise the servers are started here, and `probed` is `None`.
         let started = match &self.machines {
             Some(machines) => machines.probe(request, profile).await?.map(Some),
             None => self.servers.start_for(request).await.map(|()| None),
@@ -141,22 +145,26 @@ impl Testbed {
         if !self.started.iter().any(|known| is_same_deployment(known, request)) {
             self.started.push(request.clone());
         }
+        // Fetch the releases that the profile's upgrades need, so that no trial waits for a download.
         if let Err(skip) = self.servers.obtain_upgrades(benchmark).await {
             return Ok((Err(skip), Vec::new()));
         }
+        // Ask the servers whether the user's settings are in effect.
         let deployment = match deployment::read_back(&self.servers, request, &self.ui).await {
             Ok(deployment) => deployment,
             Err(reason) => return Ok((Err(Skip::Refused(reason)), Vec::new())),
         };
 
-        // Wrong settings are found before the first trial.
+        // Build the client's settings once now, so that wrong ones are found before the first trial.
         let config = configure_at(request, profile, &self.servers.endpoints(request), admission::PROBE)?.json;
+        // The admission says whether the servers can take this load without harm, and has the warnings about them.
         let (admission, usage_lock) = match &probed {
             Some(probed) => (probed.admission.clone(), None),
             None => external::examine(self, benchmark, &config).await,
         };
         self.usage_locks.extend(usage_lock);
-        // A wrong name ends the run, unless another service or point of a sweep leaves something to report.
+        // The user named a destination that the server lacks. That ends the run, unless another subject or another
+        // point of a sweep leaves something to report.
         if admission.is_misnamed
             && self.has_one_benchmark
             && let Some(reason) = admission.refusal
@@ -178,6 +186,8 @@ impl Testbed {
         admission.describe(&mut subject);
         setup::describe_members(&self.servers, benchmark, &mut subject);
         if self.servers.upgrade_stops_flushing(benchmark) {
+            // After the upgrade the server does not flush, so the record must not claim that data survives a power
+            // loss.
             subject.withdraw_flushing();
         }
         subject.deployment = deployment;
@@ -187,6 +197,8 @@ impl Testbed {
         Ok((Ok(subject), warnings))
     }
 
+    /// Classifies a failed start: as refused if a server ran and failed with the user's own settings, or else as
+    /// absent.
     fn skip_after_failed_start(&self, request: &SubjectRequest, reason: String) -> Skip {
         if self.servers.refused_settings(request) {
             Skip::Refused(reason)
@@ -211,7 +223,8 @@ impl Testbed {
         subject
     }
 
-    /// Warms up a benchmark, unless another benchmark of its subject has warmed up the same servers.
+    /// Warms up a benchmark. Returns `None` if no warm-up was completed, as when another benchmark of its subject has
+    /// warmed up the same servers.
     pub(crate) async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
         if self.warm.iter().any(|known| is_same_deployment(known, &benchmark.request)) {
             return None;
@@ -220,8 +233,8 @@ impl Testbed {
         warm_up::run_passes(self, benchmark, &self.started, "warm", &self.stop).await
     }
 
-    /// Runs one trial on sound servers. It discards those that the trial may have ruined, so that the next trial does not
-    /// inherit the damage.
+    /// Runs one trial, after starting any server that is missing. Afterwards it stops the servers if the trial may have
+    /// damaged them, so that the next trial gets fresh ones.
     pub(crate) async fn trial(
         &mut self,
         benchmark: &Benchmark,
@@ -232,10 +245,12 @@ impl Testbed {
         if let Err(reason) = self.ready_servers(benchmark, bar).await {
             return TrialResult::Failed(reason);
         }
+        // Watch for limits that the servers or the machine reach, so that `explain` can name one as a failure's cause.
         let limits = self.servers.watch_limits(request).with_counters().await;
         let finished = Box::pin(trial_process::run_pass(self, benchmark, params, bar)).await;
         let finished = limits.explain(finished).await;
         let is_interrupted = self.stop.is_cancelled();
+        // If the load was ended because the disk or the memory ran short, stopping the servers frees that space.
         let filled_machine = self.servers.reserves.take_reached().is_some();
         let keeps_servers = match &finished {
             Ok(finished) => !filled_machine && self.left_servers_sound(request, params.profile, finished),
@@ -252,7 +267,8 @@ impl Testbed {
         }
     }
 
-    /// Readies the servers for a trial. In place of discarded ones it starts fresh ones, and warms them up.
+    /// Makes sure that the benchmark's servers run and that this machine has room for a trial. Servers that were
+    /// discarded are started afresh and warmed up. An error is the reason why the trial cannot run.
     async fn ready_servers(&mut self, benchmark: &Benchmark, bar: &TrialBar) -> Result<(), String> {
         if self.machines.is_some() {
             return Ok(());
@@ -262,7 +278,8 @@ impl Testbed {
             bar.remark("starting fresh servers, so that no earlier trial affects this one");
             self.servers.forget_failures();
         }
-        // Also if they run: another subject may have renewed a server that lacks what this one needs.
+        // Call this even if all servers run: another subject may have restarted a shared server without the extensions
+        // that this subject needs.
         self.servers.start_for(&benchmark.request).await?;
         if lacks_server {
             self.warm.push(benchmark.request.clone());
@@ -271,8 +288,9 @@ impl Testbed {
         self.make_room(&benchmark.request, bar).await
     }
 
-    /// Frees what earlier loads have left on the servers, if this machine has no room for another. The fresh servers get
-    /// no warm-up, which might use that room up again.
+    /// If this machine's disk or memory is too full for another load, stops all servers to free their data, and starts
+    /// those of `request` afresh. They get no warm-up, which might fill the space again. Fails if there is still no
+    /// room.
     async fn make_room(&mut self, request: &SubjectRequest, bar: &TrialBar) -> Result<(), String> {
         let Some(shortage) = self.servers.reserves.take_reached().or_else(|| self.servers.shortage(request))
         else {
@@ -289,7 +307,7 @@ impl Testbed {
         }
     }
 
-    /// Whether the next trial may use the servers that this one has used.
+    /// Whether the `finished` trial left its servers undamaged, so that the next trial may use them.
     fn left_servers_sound(&self, request: &SubjectRequest, profile: &Profile, finished: &Finished) -> bool {
         // Damage to files can stay hidden until a later trial.
         let damages_files = profile.faults.iter().any(|fault| {
@@ -300,8 +318,9 @@ impl Testbed {
             && trial.delivery.verdict != DeliveryVerdict::Violated
             && !matches!(trial.doubt, Some(Doubt::Unreadable(_)))
             && !trial.lost_server_or_queue();
+        // `breakable` gives the servers that this run started itself.
         let lost_member = self.servers.breakable(request).iter().flat_map(|set| set.members()).any(has_ended);
-        // Each trial begins on the old release, with data that no other has touched.
+        // A trial with an upgrade must begin on the old release, with data that no newer release has touched.
         let was_upgraded = !trial.upgrades.is_empty();
         went_well && !damages_files && !lost_member && !was_upgraded
     }

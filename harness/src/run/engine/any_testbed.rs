@@ -27,13 +27,15 @@ pub(crate) trait AnyTestbed {
     /// Removes what killed runs have left.
     async fn sweep(&mut self);
 
-    /// Measures the harness's own cost and delay, with a load on no system.
+    /// Measures the harness's own cost and delay, with a load that goes to no real system.
     async fn calibrate(&mut self, request: Request<'_>) -> anyhow::Result<Option<Calibration>>;
 
-    /// Builds or pulls the servers. With `starts_early`, each starts as soon as it is there.
+    /// Builds or pulls the servers. With `starts_early`, each server starts and warms up while the others are being
+    /// built.
     async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool);
 
-    /// Whether the benchmark names a version of its server that cannot be had. That ends the run, as with `--require`.
+    /// Whether the benchmark names a version of its server that cannot be obtained. That ends the run, as a missing
+    /// subject does with `--require`.
     fn lacks_version(&self, _benchmark: &Benchmark) -> bool {
         false
     }
@@ -49,6 +51,7 @@ pub(crate) trait AnyTestbed {
     /// Stops the servers that the run started for a benchmark, so that its next trial gets fresh ones.
     async fn discard(&mut self, benchmark: &Benchmark);
 
+    /// Runs one trial of the benchmark, and shows its progress on `bar`.
     async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, bar: &TrialBar)
     -> TrialResult;
 

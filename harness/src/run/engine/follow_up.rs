@@ -1,4 +1,8 @@
 //! The stages that follow a point's first trials: the search for headroom, and the soak test, which is called a *hold*.
+//!
+//! *Headroom* is how far above the rate of the user's objective a subject still meets that objective. A hold is one
+//! long trial, which checks that a rate from short trials lasts. The *ladder* is the fixed series of rates that a curve
+//! uses.
 
 use queuebench_harness::profile::{Phase, RateShape};
 use queuebench_model::{Capacity, HoldResult, Subject, Verdict};
@@ -16,14 +20,16 @@ use crate::run::experiment::curve::{self, CurveTask};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::experiment::{CapacityTask, Point, Task};
 
-/// The shares of a capacity that are held, until one lasts. A limit from short trials is often a little too high.
+/// The shares of a capacity at which holds run, one after another until one lasts. A capacity from short trials is
+/// often a little too high.
 const CAPACITY_SHARES: [f64; 4] = [1.0, 0.8, 0.5, 0.25];
 
-/// The same for the highest rate of a curve that was kept up with. Each share is rounded down to a rate of the ladder, so
-/// the second is the next lower one.
+/// The shares of a curve's highest sustained rate at which holds run. Each result is rounded down to a rate of the
+/// ladder, so 0.99 gives the next lower rate.
 const CURVE_SHARES: [f64; 3] = [1.0, 0.99, 0.5];
 
-/// Runs all that the point asks for beyond its first stage. If the run `is_over`, it only notes the holds that are due.
+/// Runs the search for headroom and the holds that the point asks for. If the run `is_over`, it runs nothing, and only
+/// records that the planned holds are missing.
 pub(crate) async fn run(
     engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
@@ -53,6 +59,7 @@ pub(crate) async fn run(
         return Ok(());
     }
 
+    // A capacity search has found the highest rates already. In any other run, the search for headroom finds them.
     let mut capacities = match &so_far.capacity {
         Some(search) => search.subjects.clone(),
         None => search_headroom(engine, part, &names).await?,
@@ -60,6 +67,7 @@ pub(crate) async fn run(
     if !engine.testbed.is_stopped() {
         run_holds(engine, part, &names, &mut capacities).await?;
     }
+    // The holds may have lowered those rates. Record them as the search's result, or else as each subject's headroom.
     match &mut part.journal.record.capacity {
         Some(search) => search.subjects = capacities,
         None => {
@@ -71,7 +79,8 @@ pub(crate) async fn run(
     part.journal.save()
 }
 
-/// The subjects that go on to the later stages: those that met the objective, have a capacity, or finished their rounds.
+/// Returns the subjects that go on to the later stages. With an objective, they are those that met it. After a capacity
+/// search, they are those with a capacity. Otherwise they are those that finished their rounds.
 fn qualified_subjects<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
     if let Some(objective) = &point.objective {
         return objective.met_by(so_far);
@@ -84,7 +93,8 @@ fn qualified_subjects<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
     finished.map(|it| it.name.as_str()).collect()
 }
 
-/// Runs a stage in a `folder` below that of `whole`, and returns its record. All that it proves counts for `whole` too.
+/// Runs a later stage of the part `whole` with the load of `point`, in the subfolder `folder`, and returns the stage's
+/// record. The stage's failures and broken guarantees are added to the journal of `whole`.
 async fn run_in_folder(
     engine: &mut Engine<'_, impl AnyTestbed>,
     whole: &mut Part,
@@ -99,8 +109,8 @@ async fn run_in_folder(
     Ok(whole.journal.add_part(report, folder))
 }
 
-/// Searches how far above the objective's rate each subject that has `met` it still does so. Returns nothing if the point
-/// asks for no headroom.
+/// Searches for the highest rate at which each subject still meets the objective. `met` names the subjects that met it
+/// at its own rate. Returns an empty list if the point asks for no headroom.
 async fn search_headroom(
     engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
@@ -111,14 +121,17 @@ async fn search_headroom(
     };
     let ui = engine.testbed.ui();
     ui.say(&format!("the objective is met by {}; searching for the headroom", met.join(", ")));
+    // The time limit is for one subject, and the subjects take turns.
     task.time_limit = task.time_limit.saturating_mul(met.len().try_into()?);
     let mut point = part.point.follow_up(part.point.profile.clone(), met);
+    // The search runs only the objective's phase, without faults, and with the consumers that the phase had late on.
     point.profile.settle_in(&objective.phase);
     point.profile.phases.retain(|phase| phase.name == objective.phase);
 
     let mut schedule = Searches::new(task, Some(objective.rate_per_s));
     let record = run_in_folder(engine, part, point, HEADROOM_FOLDER, &mut schedule).await?;
     for subject in &record.subjects {
+        // `broken_elsewhere` describes a guarantee that the subject broke in one of the search's trials.
         if let Some(how) = &subject.broken_elsewhere {
             let text = format!("{} broke its guarantee {how}.", subject.name);
             part.journal.warn([Warning::new(WarningCode::BrokenAboveTheLoad, Some(&subject.name), text)]);
@@ -141,6 +154,7 @@ enum Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
+    /// Decides from the kind of run what the holds of `point` check.
     fn at_point(task: &'a Task, point: &'a Point) -> Self {
         match (task, &point.curve) {
             (Task::Capacity(search), _) => Self::Capacity(search),
@@ -150,7 +164,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// The phase that a hold draws out; `None` if the load has no such phase.
+    /// Returns the phase that a hold prolongs, or `None` if the load has no suitable phase.
     fn phase(self, point: &Point) -> Option<Phase> {
         match self {
             Self::EndOfCurve(curve) => Some(curve.phase().clone()),
@@ -168,7 +182,8 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// The falling rates at which a subject is held. `None` is the phase's own load. `highest_per_s` is what a search found.
+    /// Returns the rates at which a subject's holds are tried, highest first. A rate of `None` means the phase's load
+    /// as it is, if that is no constant rate. `highest_per_s` is what a search has found, if anything.
     fn rates(self, subject: &Subject, phase: &Phase, highest_per_s: Option<f64>) -> Vec<Option<f64>> {
         let mut rates_per_s = match (self, &phase.rate) {
             (Self::EndOfCurve(_), _) => rates_of_curve(&Curve::reported(&subject.curve)),
@@ -181,7 +196,8 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// Holds each of the subjects `names` at the most that it claims, and lowers the `capacities` that do not last.
+/// Runs the holds of the subjects `names`, each from the highest rate that its short trials showed. A capacity in
+/// `capacities` that does not last is lowered to the rate that did.
 async fn run_holds(
     engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
@@ -197,7 +213,7 @@ async fn run_holds(
         let subject = journal.subject(name);
         let rates_per_s = claim.rates(subject, &phase, highest_per_s);
         if rates_per_s.is_empty() || subject.broken_elsewhere.is_some() {
-            // It claims nothing, so no hold is missing.
+            // The subject has no rate to check, or has broken its guarantee. Remove the note that its hold is missing.
             subject.stages.holds.clear();
         } else {
             ladders.push(Ladder { subject: name.clone(), length: *length, rates_per_s });
@@ -207,6 +223,7 @@ async fn run_holds(
     let mut held = names.to_vec();
     held.retain(|name| ladders.iter().any(|ladder| ladder.subject == *name));
 
+    // This profile only prepares the stage, so it has the longest hold. The schedule makes each hold's own profile.
     let (profile, mut schedule) = if let Claim::EndOfCurve(curve) = claim {
         let profile = hold_profile(&curve::settled(&point.profile), &phase, Some(curve.first_per_s), longest);
         (profile, Holds::of_curve(phase, ladders))
@@ -221,8 +238,9 @@ async fn run_holds(
     Ok(())
 }
 
-/// Copies the results from the record of the holds to that of their point.
+/// Copies the results of the holds from their own record, `of_holds`, into the journal of their point.
 fn record_holds(journal: &mut Journal, of_holds: &Run) {
+    // This gives each subject the figures of its last hold. The loops below copy the verdicts.
     attach(&mut journal.record, of_holds);
     for skipped in &of_holds.skipped {
         let cause = format!("it was skipped ({})", skipped.reason.lines().next().unwrap_or_default());
@@ -237,7 +255,7 @@ fn record_holds(journal: &mut Journal, of_holds: &Run) {
     }
 }
 
-/// Replaces each capacity whose first hold failed with the rate that lasted, if any did.
+/// Replaces each capacity whose first hold failed with the rate that lasted, or with `None` if no rate did.
 fn lower_capacities(capacities: &mut [Capacity], of_holds: &Run) {
     for capacity in capacities {
         let Some(held) = of_holds.subject(&capacity.subject) else { continue };
@@ -247,18 +265,20 @@ fn lower_capacities(capacities: &mut [Capacity], of_holds: &Run) {
             continue;
         }
         (capacity.highest_per_s, capacity.limited_by) = lasted(&held.stages.holds);
+        // The search's confidence interval does not apply to the lowered rate.
         capacity.limit_ci95 = None;
     }
 }
 
-/// The capacity itself, and then its rounded shares.
+/// Returns the rates for the holds of a capacity: the capacity itself, and then its rounded shares.
 fn rates_of_capacity(highest_per_s: f64) -> Vec<f64> {
     CAPACITY_SHARES
         .map(|share| if share < 1.0 { round_rate(highest_per_s * share) } else { highest_per_s })
         .into()
 }
 
-/// The highest rate that was kept up with, the next lower one of the ladder, and about half of the first.
+/// Returns the rates for the holds of a curve: the highest that the subject kept up with, the next lower rate of the
+/// ladder, and about half of the first. The list is empty if the subject kept up with no rate.
 fn rates_of_curve(measured: &Curve) -> Vec<f64> {
     let Some(kept) = measured.last_kept() else { return Vec::new() };
     let mut rates_per_s = Vec::new();
@@ -270,8 +290,9 @@ fn rates_of_curve(measured: &Curve) -> Vec<f64> {
     rates_per_s
 }
 
-/// The headroom's rate, one between if that is far above, and the user's own. A hold at a higher rate proves the lower ones
-/// too, so most subjects need a single hold.
+/// Returns the rates for the holds of the user's load: the headroom `highest_per_s` if there is any, the geometric mean
+/// if that is over twice the user's rate, and the user's rate `own_per_s`. A hold at a higher rate proves the lower
+/// ones too, so most subjects need a single hold.
 fn rates_of_headroom(highest_per_s: Option<f64>, own_per_s: f64) -> Vec<f64> {
     match highest_per_s {
         Some(highest) if highest > 2.0 * own_per_s => {

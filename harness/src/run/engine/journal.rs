@@ -1,4 +1,8 @@
-//! A record and its folder while they are written: that of a run, or of one of its parts.
+//! A journal collects the results of trials in a record, and saves that in a folder. It belongs to a whole run, or to a
+//! *part* of one: a point of a sweep, the search for headroom, or the soak test.
+//!
+//! A *subject* is a system under test, and its *figures* are the latencies and rates that the report shows. Not every
+//! trial counts for them. A *candidate* is a trial that will count unless a later trial replaces it.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -49,7 +53,8 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Saves the empty record at once, so that a killed run leaves one that renders.
+    /// Begins a journal, and saves its empty record at once, so that even a killed run leaves a record that can be
+    /// drawn.
     pub(crate) fn begin(mut record: Run, folder: RunFolder, short_id: String) -> anyhow::Result<Self> {
         let started_at = jiff::Timestamp::now();
         let started_ns = clock::now();
@@ -92,13 +97,13 @@ impl Journal {
         Ok(part)
     }
 
-    /// The record of an admitted subject.
+    /// Returns the record of the subject `name`. Panics if that subject was not admitted to the run.
     pub(crate) fn subject(&mut self, name: &str) -> &mut Subject {
         let subject = self.record.subjects.iter_mut().find(|subject| subject.name == name);
         subject.expect("only admitted systems are tried")
     }
 
-    /// Adds each warning once.
+    /// Adds the warnings that the record does not have yet.
     pub(crate) fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
         for warning in warnings {
             if !self.record.warnings.contains(&warning) {
@@ -107,7 +112,8 @@ impl Journal {
         }
     }
 
-    /// Lists a subject as skipped. It is also missing if `required` names it, or a server of its that is absent.
+    /// Records that a subject is skipped, and tells the user. The subject also counts as missing, which ends the run,
+    /// if `required` names it or one of its servers that did not start. A refused subject counts as a failure instead.
     pub(crate) fn skip(&mut self, name: &str, skip: Skip, required: &[String], ui: &Ui) {
         let (Skip::Unable(reason) | Skip::Absent { reason, .. } | Skip::Refused(reason)) = &skip;
         ui.say(&format!("skipping {name}: {reason}"));
@@ -134,8 +140,9 @@ impl Journal {
         self.record.skipped.push(skipped);
     }
 
-    /// Adds to a trial what its shards cannot know: the ranks of its latencies, and whether a loss is the server's own
-    /// policy, such as a limit on its length. Every trial passes here before anything judges it.
+    /// Adds to a trial what its shards (the load processes) cannot know: the latency ranks from their merged
+    /// histograms, and whether a loss is the server's own policy, such as a limit on a queue's length. Call it for
+    /// every trial before anything judges the trial.
     pub(crate) fn complete(&mut self, name: &str, finished: &mut Finished) {
         let Finished { result, histograms, .. } = finished;
         result.trial.take_ranks(&result.subject, histograms, result.groups.into());
@@ -143,7 +150,8 @@ impl Journal {
         self.warn(policy_warning);
     }
 
-    /// Records the result of any trial. `keep` decides only about its figures: a broken guarantee always counts.
+    /// Records the result of a trial of the subject `name`. `keep` decides whether the trial counts for the subject's
+    /// figures, and whether its failure is recorded. A broken guarantee always counts.
     pub(crate) fn add_trial(&mut self, name: &str, purpose: &Purpose, result: TrialResult, mut keep: Keep) {
         let finished = match result {
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => *finished,
@@ -154,9 +162,11 @@ impl Journal {
                 return;
             }
         };
+        // Note how much CPU other processes used, for the warning about a busy machine.
         self.shares_of_others.extend(conditions::share_of_others(finished.trial()));
 
-        // A climb overloads a store on purpose, which can leave too many open requests to decide its history.
+        // A climb (a trial of rising rates) overloads a store on purpose. That can leave too many unanswered requests
+        // to decide whether its history is linearizable, which deserves no warning.
         let is_climb = matches!(purpose, Purpose::Climb { .. });
         let is_undecided =
             finished.result.store.as_ref().is_some_and(|store| store.consistency == Verdict::Undecided);
@@ -168,7 +178,8 @@ impl Journal {
         if !finished.trial().phases.iter().any(|phase| phase.measured) {
             keep = Keep::Nothing;
         }
-        // A round that is kept shows its violations by itself.
+        // A kept round goes into the record whole, with its violations. Those of any other trial must be noted
+        // separately.
         let is_kept_round = keep == Keep::Always && matches!(purpose, Purpose::Round { .. });
         if !is_kept_round {
             self.add_any_violation(name, &format!("its {purpose}"), &finished);
@@ -195,7 +206,8 @@ impl Journal {
         self.failures.push(format!("{name} {purpose}: {reason}"));
     }
 
-    /// Records a guarantee that a subject broke outside the rounds. `trial` says where, like `its warm-up`.
+    /// Records in the subject that the `finished` trial broke a guarantee, if it did. This is for trials other than
+    /// kept rounds. `trial` names the trial in the text, like `its warm-up`.
     fn add_any_violation(&mut self, name: &str, trial: &str, finished: &Finished) {
         let delivery = &finished.judged(&self.record).delivery;
         if delivery.verdict == DeliveryVerdict::Violated {
@@ -204,7 +216,8 @@ impl Journal {
         }
     }
 
-    /// Records whether the history of a store's trial was linearizable, with a warning if it was not.
+    /// Records whether the history of a store's trial was linearizable, with a warning if it was not or could not be
+    /// decided. Does nothing for the trial of a queue.
     fn add_store_verdict(&mut self, name: &str, finished: &Finished) {
         let Some(store) = &finished.result.store else { return };
         add_consistency(&mut self.record, Some(store.consistency.word()));
@@ -221,11 +234,13 @@ impl Journal {
         self.warn([Warning::new(code, Some(name), text)]);
     }
 
-    /// Makes a trial one of those that give its subject's figures.
+    /// Adds a trial to those from which the subject's figures are computed, with its histograms, its warnings, and what
+    /// it has learnt about the server.
     fn add_figures(&mut self, name: &str, finished: Finished) {
         let Finished { result, histograms, warnings, .. } = finished;
         let subject = self.subject(name);
-        // A shard cannot read how a store of the user's flushes, so its durability stays what the user stated.
+        // A shard cannot find out whether a store that the user runs flushes to disk, so the durability recorded for
+        // such a store stays what the user stated.
         let is_users_store = result.store.is_some() && subject.flushing == Some(When::Unknown);
         if !is_users_store {
             subject.durability = result.durability;
@@ -234,19 +249,22 @@ impl Journal {
             subject.version = result.server_settings.get("version").cloned().unwrap_or_default();
         }
         for (key, value) in result.server_settings {
+            // Record the setting as the server itself reports it.
             subject.quote_server(&key, &value);
         }
         subject.trials.push(result.trial);
         for text in warnings {
             self.warn([Warning::new(WarningCode::Subject, Some(name), text)]);
         }
+        // The histograms count time from the trial's start, and the journal's count it from the run's.
         let begun_s = clock::seconds(result.started_ns.saturating_sub(self.started_ns));
         for sum in [&mut self.histograms, &mut self.unsaved] {
             sum.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
         }
     }
 
-    /// Ends a stage: the candidates that no later trial has replaced now give the figures.
+    /// Adds the remaining candidates to their subjects' figures. Call it at the end of a stage, when no trial can
+    /// replace them.
     pub(crate) fn keep_candidates(&mut self) {
         for (name, mut finished) in std::mem::take(&mut self.candidates) {
             finished.result.trial.index = self.subject(&name).trials.len().try_into().unwrap_or(u32::MAX);
@@ -254,8 +272,9 @@ impl Journal {
         }
     }
 
-    /// Writes the record so far, marked partial, so that a killed run still renders. The reader computes its
-    /// statistics: computing them here would take longer after every trial.
+    /// Writes the record so far, marked partial, so that a killed run can still be drawn. Does nothing without
+    /// `writes_all`. Whoever reads the file computes its statistics: computing them here would take longer after every
+    /// trial.
     pub(crate) fn save(&mut self) -> anyhow::Result<()> {
         if !self.writes_all {
             return Ok(());
@@ -265,7 +284,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Draws the page from the trials so far, and returns its headline. Call it between trials, where it disturbs none.
+    /// Draws the HTML report from the trials so far, and returns its headline. `why` tells the reader why it is
+    /// provisional. Call it only between trials, since drawing would disturb one.
     pub(crate) fn report_provisionally(&self, why: &str, ui: &Ui) -> anyhow::Result<String> {
         let mut run = summarized(&self.record);
         for warning in &mut run.warnings {
@@ -297,7 +317,9 @@ impl Journal {
         }
     }
 
-    /// Fills in the record's statistics, its warnings about the machine, and the results of the gates.
+    /// Fills in the record's statistics, its warnings about the machine, and the results of the gates (the user's
+    /// pass/fail limits). With `judges_growth`, it also checks that the subjects' use of resources did not keep
+    /// growing.
     pub(crate) fn judge(&mut self, gates: &Gates, judges_growth: bool, is_interrupted: bool) {
         let record = &mut self.record;
         record.warnings.extend(record.subjects.iter().flat_map(remote::clock_warnings));
@@ -305,7 +327,8 @@ impl Journal {
         record.warnings.extend(conditions::machine_warning(record, &self.shares_of_others));
         add_stall_warnings(record, &self.histograms);
         let gate_error = gates.judge_run(record).err();
-        // The record has these gates now, and `report --forget-gate` takes them from there.
+        // An allowance is a limit that permits some messages to fail. Drop those that the record has as gates too, so
+        // that `report --forget-gate` needs to remove them in one place only.
         for subject in &mut record.subjects {
             subject.allowances.retain(|text| !record.gates.iter().any(|result| result.gate == *text));
         }
@@ -316,10 +339,13 @@ impl Journal {
         if !is_interrupted && let Some(error) = &gate_error {
             self.failures.push(error.to_string());
         }
+        // A gate on something that the run did not get to measure has neither passed nor failed, so its result is
+        // removed.
         leave_out_unreached(record, is_interrupted, gate_error.is_some());
     }
 
-    /// Gives the folder its final name and draws the report, which compares the run with any baseline.
+    /// Writes the final record and histograms, gives the folder its final name, and draws the report, which compares
+    /// the run with the `baseline` if there is one.
     pub(crate) fn finish(
         self,
         interrupted: bool,
@@ -328,6 +354,7 @@ impl Journal {
         let run = self.record.into();
         self.folder.write_concluded_record(&run)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
+        // `shards` has only the working files of the trials.
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
         // Rename the folder first: under its partial name, the report would show the run as interrupted.
         let folder = self.folder.finish()?;
@@ -338,8 +365,8 @@ impl Journal {
         Ok(RunReport { run, folder: folder.path().to_owned(), interrupted, failures: self.failures, missing })
     }
 
-    /// Adds all that a finished part proved or failed at to this journal, and returns the part's record. `label` names
-    /// the part in its failures.
+    /// Adds a finished part's failures, missing subjects, message counts and broken guarantees to this journal, and
+    /// returns the part's record. `label` names the part in the texts of its failures.
     pub(crate) fn add_part(&mut self, part: RunReport, label: &str) -> Run {
         // Every finished folder gets a link `latest` beside it, which means nothing among parts.
         let _ = std::fs::remove_file(part.folder.with_file_name("latest"));
@@ -356,6 +383,7 @@ impl Journal {
         let folder_name = part.folder.file_name().unwrap_or_default().to_string_lossy();
         for subject in &mut self.record.subjects {
             let Some(in_part) = run.subject(&subject.name) else { continue };
+            // Add the part's counts of messages and failed trials to those of the subject.
             subject.count_stage(in_part, &folder_name);
             if let Some(text) = &in_part.broken_elsewhere {
                 subject.add_broken_elsewhere(text);
@@ -367,13 +395,16 @@ impl Journal {
         run
     }
 
-    /// Records how long a warm-up took, and what went wrong in it. Its figures are not kept.
+    /// Records how long a warm-up took, and what went wrong in it. Its latencies and rates are not kept.
     pub(crate) fn add_warm_up(&mut self, name: &str, warm_up: WarmUp) {
         let WarmUp { took_s, is_settled, is_conclusive, broken, outages } = warm_up;
         let rounded_s = (took_s * 10.0).round() / 10.0;
         let subject = self.subject(name);
+        // `false`, here and below, says that the load was no deliberate overload.
         subject.stages.add_outages(Stage::WarmUp, false, &outages);
         subject.warm_up = Some((rounded_s, is_settled));
+        // `broken` is the pass of the warm-up in which the subject broke its guarantee. Without one, warn if the
+        // warm-up was long enough to show that the subject was still getting faster.
         if let Some(mut finished) = broken {
             self.complete(name, &mut finished);
             let trial = finished.judged(&self.record);
@@ -389,7 +420,7 @@ impl Journal {
     }
 }
 
-/// A copy of an unfinished record, with its statistics filled in.
+/// Returns a copy of an unfinished record, with its statistics filled in.
 pub(crate) fn summarized(record: &Run) -> Run {
     let mut run = record.clone();
     summarize(&mut run);

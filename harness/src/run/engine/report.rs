@@ -28,13 +28,14 @@ pub(crate) struct RunReport {
 }
 
 impl RunReport {
-    /// The same as [`Self::summary`], led by the comparison with a baseline.
+    /// Returns the summary for a terminal, led by the comparison with a baseline.
     pub(crate) fn summary_against(&self, baseline: &Run) -> String {
         let page = self.folder.join(REPORT_FILE);
         terminal_with_baseline(&self.run, baseline, Some(&page), crate::ui::width())
     }
 
-    /// The summary and its table, for a terminal. `sweep` is the one in the run's folder, if there is any.
+    /// Returns the summary and its table, for a terminal. `sweep` is the sweep read from the run's folder, or `None` if
+    /// the run has a single point.
     pub(crate) fn summary(&self, sweep: Option<&Sweep>) -> String {
         let page = self.folder.join(REPORT_FILE);
         let width = crate::ui::width();
@@ -44,7 +45,7 @@ impl RunReport {
         }
     }
 
-    /// A line for each gate, failed trial and missing subject.
+    /// Returns a line for the user about each gate, failed trial and missing subject.
     pub(crate) fn remarks(&self) -> impl Iterator<Item = String> {
         let failures = self.failures.iter().map(|failure| format!("error: {failure}"));
         let missing = self.missing.iter().map(|Skipped { subject, reason }| {
@@ -54,7 +55,8 @@ impl RunReport {
         gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)
     }
 
-    /// What the run shows. `sweep` is the one in its folder, if there is any.
+    /// Returns the run's verdicts. `sweep` is the sweep read from the run's folder, or `None` if the run has a single
+    /// point.
     pub(crate) fn conclusion(&self, sweep: Option<&Sweep>) -> Conclusion {
         match sweep {
             Some(sweep) => sweep.conclusion().clone(),
@@ -62,7 +64,7 @@ impl RunReport {
         }
     }
 
-    /// The exit code of the command.
+    /// Returns the command's exit code: the worst that the conclusion, a missing subject or an interruption calls for.
     pub(crate) fn exit(&self, sweep: Option<&Sweep>) -> Exit {
         let concluded = match self.conclusion(sweep).ending {
             Ending::PromiseBroken => Exit::Violated,

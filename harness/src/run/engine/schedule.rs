@@ -25,17 +25,18 @@ pub(crate) trait Schedule {
     /// Begins with these benchmarks, which are ready. The benchmarks of a point are in the order of its record's subjects.
     fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration);
 
-    /// Whether it says when each benchmark warms up. Otherwise all do so before the first trial.
+    /// Whether the schedule asks for each warm-up itself. Otherwise the engine warms all benchmarks up before the first
+    /// trial.
     fn orders_warm_ups(&self) -> bool {
         false
     }
 
-    /// What to do next; `None` at the end. `records` are those of the points, and `elapsed` counts from the moment when
-    /// the servers were built.
+    /// Returns what to do next, or `None` when the schedule has ended. `records` has one record for each point, and
+    /// `elapsed` counts from the moment when the servers were built.
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step>;
 
-    /// Takes a trial's result, and notes in the point's record what follows from it. Returns what to keep, and the line
-    /// that tells the user if the trial was judged.
+    /// Takes a trial's result, and notes in the point's record what follows from it. Returns whether the trial counts
+    /// for its subject's figures, and a line with its verdict for the user if the schedule has judged it.
     fn tell(
         &mut self,
         _benchmark: &Benchmark,
@@ -96,7 +97,7 @@ pub(crate) enum Extent {
     Budget(Duration),
 }
 
-/// Whether a trial gives its subject's figures. A failure counts unless nothing is kept.
+/// Whether a trial counts for its subject's figures. The failure of a trial is recorded unless this is `Nothing`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keep {
     Always,

@@ -1,4 +1,8 @@
-//! `queuebench agent`: the other end of a runner's stream. It takes orders only from its input, and ends with it.
+//! `queuebench agent` runs on a machine that generates load. It serves the *runner*, the queuebench that the user
+//! started, over its standard input and output. It takes orders only from its input, and ends when that ends.
+//!
+//! An agent either runs one shard (a load process) of each trial, or launches the runner's whole command and then
+//! *follows* it: it relays the command's output and files.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _};
@@ -41,7 +45,7 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(4);
 /// Between trials, the agent waits this long for a silent runner.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// Serves the runner on standard input and output, until it is gone or `stop` is cancelled.
+/// Serves the runner on standard input and output, until the runner is gone or `stop` is cancelled.
 pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::Result<()> {
     let _pod = if is_in_pod { Some(stay_in_pod(stop.clone()).await?) } else { None };
     CommandFolder::remove_old();
@@ -63,6 +67,7 @@ pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::R
 async fn stay_in_pod(stop: CancellationToken) -> anyhow::Result<AbortOnDropHandle<()>> {
     let mut connection = pod::join().await?;
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        // The pod's main process sends nothing. It ends this input when the pod is being deleted.
         let _ = connection.read_u8().await;
         stop.cancel();
         // The pod lives as long as this connection.
@@ -82,7 +87,8 @@ struct Agent {
 }
 
 impl Agent {
-    /// Answers one request after another. Once it follows a whole command, it does nothing else.
+    /// Answers the runner's requests one after another, until its stream ends. After a request to launch or follow a
+    /// whole command, it only follows that command. Fails on a stop signal, or if the runner falls silent.
     async fn serve(&mut self) -> anyhow::Result<()> {
         loop {
             let next = timeout(IDLE_LIMIT, self.runner.requests.recv());
@@ -105,6 +111,7 @@ impl Agent {
                 }
                 Request::Launch(command) => {
                     let folder = CommandFolder::named(&command.name)?;
+                    // The command takes over this agent's folder, with the files that the runner has sent.
                     fs::rename(self.folder.path(), &folder.0)
                         .with_context(|| format!("cannot create {}", folder.0.display()))?;
                     folder.launch(&command, self.is_in_pod).inspect_err(|_| folder.remove())?;
@@ -122,13 +129,14 @@ impl Agent {
                 Request::Discard { target, profile, trial_id } => {
                     self.subjects.discard(&target, &profile, trial_id).await.map(|()| Reply::Done)
                 }
+                // Requests are handled in order, so this reply shows that all earlier ones are done.
                 Request::Flush => Ok(Reply::Done),
                 Request::Start(start) => Box::pin(self.run_shard(*start)).await,
                 Request::Fetch { name } => self.send_file(&self.results.join(name), &|| Ok(())),
                 Request::Look { .. } | Request::StopCommand { .. } | Request::Remove => {
                     Err(anyhow::anyhow!("it follows no command"))
                 }
-                // The last two were meant for a shard that has ended.
+                // These need no reply. `Input` and `Stop` were meant for a shard that has ended meanwhile.
                 Request::Heartbeat | Request::Clock(..) | Request::Input(_) | Request::Stop => continue,
             };
             let reply = reply.unwrap_or_else(|error| Reply::Failed(with_causes(&*error)));
@@ -136,7 +144,7 @@ impl Agent {
         }
     }
 
-    /// The copies of the runner's files.
+    /// Returns where this agent keeps its copies of the runner's files.
     fn files(&self) -> RunnerFiles {
         CommandFolder(self.folder.path().to_owned()).files(PathBuf::new())
     }
@@ -157,8 +165,9 @@ impl Agent {
         stored.with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Sends a file in chunks, and returns the reply that ends it. It calls `after_chunk` after each, since a large file
-    /// may take minutes.
+    /// Sends a file in chunks, and returns the reply that ends the transfer: `Done`, or `Absent` if there is no such
+    /// file. It calls `after_chunk` after each chunk, so that the caller can show signs of life while a large file
+    /// takes minutes.
     fn send_file(&self, path: &Path, after_chunk: &dyn Fn() -> anyhow::Result<()>) -> anyhow::Result<Reply> {
         let file = match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Reply::Absent),
@@ -176,12 +185,15 @@ impl Agent {
         }
     }
 
-    /// Runs one shard. However it ends, the shard gets the time to remove what it created.
+    /// Runs one shard as a child process, and returns the reply with its CPU use. If the runner goes away or a stop
+    /// signal comes, the shard is told to stop and gets the time to remove what it created on the servers.
     async fn run_shard(&mut self, start: Start) -> anyhow::Result<Reply> {
         let Start { spec, shard, target, offsets_ns } = start;
         let mut spec: ShardSpec = serde_json::from_value(spec)?;
         self.use_copies(&mut spec.profile);
+        // The default pacing slack depends on the machine, so it is settled here and not by the runner.
         spec.profile.fix_pacing_slack();
+        // The client's settings are made here, with this machine's addresses and credentials.
         if let Some(target) = &target {
             spec.config = self.subjects.configure(target, &spec.profile).await?;
         }
@@ -247,7 +259,8 @@ impl Agent {
     }
 }
 
-/// Any other request only shows that the runner is still there.
+/// Passes an input or a stop order on to the shard. Any other request is ignored: it only shows that the runner is
+/// there.
 async fn pass_to_shard(request: Request, process: &mut ShardProcess) {
     match request {
         Request::Input(input) => process.send(&input).await,

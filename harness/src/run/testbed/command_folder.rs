@@ -1,4 +1,5 @@
-//! The folder through which agents and a whole command talk. The command has no pipe to any agent, so it outlives them.
+//! The folder through which agents talk to a *whole command*: a run that the user's queuebench (the *runner*) has
+//! handed to this machine. The command has no pipe to any agent, so it outlives them.
 //!
 //! | file | writer | content |
 //! |---|---|---|
@@ -37,13 +38,14 @@ const FETCHED_LAST: [&str; 3] = ["shards", "logs", "histories"];
 pub(crate) struct CommandFolder(pub(crate) PathBuf);
 
 impl CommandFolder {
-    /// The folder of the run with this name, which may not exist.
+    /// Returns the folder of the run with this name, whether or not it exists. Fails if the name is not that of a run.
     pub(super) fn named(name: &str) -> anyhow::Result<Self> {
         ensure!(name.starts_with(NAME_PREFIX) && !name.contains('/'), "`{name}` is not the name of a run");
         Ok(Self(std::env::temp_dir().join(name)))
     }
 
-    /// Tidies up after this user's commands that did not end by themselves. Their runs stay for a day too.
+    /// Tidies up after this user's commands whose process is gone. The copies of the runner's files, which may have a
+    /// password, are removed at once. The rest of a folder stays for a day, so that its run can still be fetched.
     pub(super) fn remove_old() {
         let Ok(entries) = fs::read_dir(std::env::temp_dir()) else { return };
         for entry in entries.flatten() {
@@ -73,24 +75,28 @@ impl CommandFolder {
         changes.into_iter().flatten().max()?.elapsed().ok()
     }
 
-    /// The command holds a lock on the file `command` for as long as it lives.
+    /// Whether the command's process has ended. It holds a lock on the file `command` for as long as it lives.
     fn has_no_process(&self) -> io::Result<bool> {
         Ok(File::open(self.0.join("command"))?.try_lock_shared().is_ok())
     }
 
+    /// Returns where the copies of the runner's files are. `current` is the runner's working directory.
     pub(super) fn files(&self, current: PathBuf) -> RunnerFiles {
         RunnerFiles { copies: self.0.join("files"), current }
     }
 
+    /// Deletes the copies of the runner's files.
     pub(crate) fn forget_files(&self) {
         // The command may have had none.
         let _ = fs::remove_dir_all(self.files(PathBuf::new()).copies);
     }
 
-    /// Starts `queuebench command`. The caller need not wait for it: it ends when its folder is removed, or a day after its run.
+    /// Starts `queuebench command` in the background. The caller need not wait for the process: it ends when its folder
+    /// is removed, or a day after its run.
     pub(super) fn launch(&self, command: &Command, is_in_pod: bool) -> anyhow::Result<()> {
         self.write("command", &serde_json::to_vec(command)?)?;
         let input = File::open(self.0.join("command"))?;
+        // The process inherits this file as its standard input, and with it the lock that shows that it lives.
         input.lock()?;
         self.write("timeout", clock::nanos(command.runner_timeout).to_string().as_bytes())?;
         self.renew_lease()?;
@@ -107,7 +113,7 @@ impl CommandFolder {
         tokio::process::Command::from(process).spawn().map(drop).context("cannot start the command")
     }
 
-    /// Empties the file of the command, whose words may have a password.
+    /// Empties the file `command`, because the command's arguments may have a password.
     pub(crate) fn forget_command(&self) -> io::Result<()> {
         File::create(self.0.join("command")).map(drop)
     }
@@ -116,16 +122,18 @@ impl CommandFolder {
         self.lease().is_some()
     }
 
+    /// Moves the end of the lease to one timeout from now, which tells the command that its runner is still there.
     pub(super) fn renew_lease(&self) -> anyhow::Result<()> {
         let timeout = self.number("timeout").context("the run is not there any more")?;
         self.write("lease", (clock::now() + timeout).to_string().as_bytes())
     }
 
-    /// `None` once the folder is removed.
+    /// Returns the time at which the command gives up waiting for its runner, or `None` once the folder is removed.
     pub(crate) fn lease(&self) -> Option<Nanos> {
         self.number("lease")
     }
 
+    /// Reads the number in the folder's file `name`; `None` if there is no such file or number.
     fn number(&self, name: &str) -> Option<Nanos> {
         fs::read_to_string(self.0.join(name)).ok()?.parse().ok()
     }
@@ -138,6 +146,7 @@ impl CommandFolder {
         self.write("stop", reason.as_bytes())
     }
 
+    /// Returns the reason why the command was told to stop, or `None` if it was not.
     pub(crate) fn why_to_stop(&self) -> Option<String> {
         fs::read_to_string(self.0.join("stop")).ok()
     }
@@ -159,7 +168,8 @@ impl CommandFolder {
         let _ = fs::remove_dir_all(&self.0);
     }
 
-    /// What the runner must know, which has seen `heard` bytes of the output.
+    /// Returns the command's state for the runner: its new output, the files of its run, its metrics, and how it ended.
+    /// `heard` is the number of bytes of output that the runner already has.
     pub(super) fn state(&self, heard: u64) -> anyhow::Result<State> {
         // The ending is read first. If there is one, the output and the files that are read after it are complete.
         let ending = self.ending()?;
@@ -169,7 +179,7 @@ impl CommandFolder {
         file.seek(SeekFrom::Start(heard))?;
         let mut said = Vec::new();
         let has_more = file.take(SAID_BYTES_MAX).read_to_end(&mut said)? as u64 == SAID_BYTES_MAX;
-        // An unfinished line waits for the next look, unless it fills a look by itself.
+        // An unfinished line waits for the next call, unless it fills a whole reply by itself.
         if !has_ended || has_more {
             match said.iter().rposition(|byte| *byte == b'\n') {
                 Some(last_line_end) => said.truncate(last_line_end + 1),
@@ -196,7 +206,8 @@ impl CommandFolder {
 
     /// How the command has ended; `None` while it runs.
     fn ending(&self) -> anyhow::Result<Option<Ending>> {
-        // In this order, a command that ends between the two steps does not pass for killed.
+        // Check the process before reading the file. Otherwise a command that ends between the two would pass for
+        // killed.
         let has_died = self.has_no_process()?;
         match fs::read(self.0.join("ending")) {
             Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
@@ -208,18 +219,19 @@ impl CommandFolder {
         }
     }
 
-    /// `None` until the run has its first record.
+    /// Returns the folder of the command's run, or `None` until the run has its first record.
     pub(super) fn run(&self) -> Option<RunFolder> {
         fs::read_dir(self.out()).ok()?.flatten().find_map(|entry| RunFolder::open(&entry.path()).ok())
     }
 
-    /// A reader sees the old content or the new.
+    /// Replaces the folder's file `name` atomically, so that a reader sees either the old content or the new.
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
         crate::whole_file::write(&self.0.join(name), content)
     }
 }
 
-/// The size and age of each file of a run that the runner should have by now.
+/// Lists the files of a run that the runner should fetch, each with its size and time of change. The folders in
+/// `FETCHED_LAST` are listed only once the command `has_ended`.
 fn list_files(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
     let mut files = BTreeMap::new();
     let mut folders = vec![PathBuf::new()];
@@ -242,7 +254,7 @@ fn list_files(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
     Ok(Listing { id: run.id().to_owned(), files })
 }
 
-/// A run writes a file under a name like `result.json.123.tmp` first.
+/// Whether this is a temporary file like `result.json.123.tmp`. The user's files in `inputs` may have any name.
 fn is_being_written(name: &Path) -> bool {
     name.extension().is_some_and(|end| end == "tmp") && !name.starts_with("inputs")
 }

@@ -14,14 +14,15 @@ use crate::run::experiment::faults;
 /// A trial was disturbed if other processes used more than this share of all cores.
 const OTHERS_SHARE_MAX: f64 = 0.2;
 
-/// The share of the cores that other processes used in a trial: the highest of its measured phases.
+/// Returns the share of the cores that other processes used in a trial: the highest of its measured phases, or `None`
+/// if it was not measured.
 pub(crate) fn share_of_others(trial: &Trial) -> Option<f64> {
     let measured = trial.phases.iter().filter(|phase| phase.measured);
     measured.filter_map(|phase| phase.disturbance.as_ref()?.whole.foreign_share).reduce(f64::max)
 }
 
-/// The warning about other processes, given their share of the cores in each trial. One disturbed trial in five is
-/// tolerated: the medians absorb it.
+/// Warns if other processes disturbed more than one trial in five; the medians absorb fewer. `shares` has their share
+/// of the cores in each trial.
 fn other_processes(shares: &[f64]) -> Option<Warning> {
     let disturbed = shares.iter().filter(|share| **share > OTHERS_SHARE_MAX).count();
     if disturbed * 5 <= shares.len() {
@@ -37,8 +38,8 @@ fn other_processes(shares: &[f64]) -> Option<Warning> {
     Some(Warning::new(WarningCode::OtherProcesses, None, text))
 }
 
-/// The warning about other processes, if they have lowered the run's figures. Disturbed trials that are left out lower
-/// none. But a capacity search follows all of its trials.
+/// Warns if other processes have lowered the run's figures. They have not if the disturbed trials are left out of the
+/// figures, except in a capacity search, where every trial steers the search.
 pub(crate) fn machine_warning(run: &Run, shares_of_others: &[f64]) -> Option<Warning> {
     let mut trials = run.subjects.iter().flat_map(|subject| &subject.trials);
     let leaves_out_disturbed = trials.any(|trial| trial.phases.iter().any(|phase| phase.is_left_out));
@@ -55,6 +56,7 @@ pub(crate) fn benchmark_warnings(servers: &Servers, benchmark: &Benchmark) -> Ve
     warnings.extend(faults_left_out(servers, request, profile));
     warnings.extend(one_shard_only(request, profile));
     for replicas in servers.breakable(request) {
+        // `shrunk` describes resources of the server that were reduced to fit this machine, such as its heap.
         if let Some(text) = replicas.server().shrunk() {
             warnings.push(Warning::new(WarningCode::Subject, Some(&request.name), text));
         }
@@ -103,7 +105,8 @@ fn flushes(server: &Running, request: &SubjectRequest) -> bool {
         || Deployment::from_request(request).durability == Durability::PowerLoss
 }
 
-/// The container engine is in a virtual machine if we see neither its network nor its processes.
+/// Whether the server's container runs in a virtual machine. We then reach it only through a published port, and cannot
+/// see its processes, whose ids are given as 0.
 fn is_in_virtual_machine(server: &Running) -> bool {
     server.is_published() && server.pids().iter().all(|pid| *pid == 0)
 }
@@ -111,6 +114,7 @@ fn is_in_virtual_machine(server: &Running) -> bool {
 /// Warns if the subject has the setting `cores`, but this machine cannot keep the load off them.
 fn too_few_cores(servers: &Servers, request: &SubjectRequest) -> Option<Warning> {
     let cores = servers.cores(request);
+    // `Cores::beside` gives the cores that are left for the load, if it can be kept on them.
     if cores.is_empty() || Cores::beside(&cores).is_some() {
         return None;
     }

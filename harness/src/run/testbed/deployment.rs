@@ -6,8 +6,9 @@ use super::servers::Servers;
 use crate::run::experiment::secrets;
 use crate::ui::Ui;
 
-/// Asks a subject's servers which values the user's settings have there, and returns that for the record, without
-/// secrets. The keys of a composite's children begin with the child's name. Fails for a setting that is not in effect.
+/// Asks a subject's servers which values the user's settings have there, and returns the deployment for the record,
+/// without secrets. A composite (a subject that writes to several child queues) also gets the settings of its children,
+/// prefixed with their names. Fails if a setting is not in effect.
 pub(crate) async fn read_back(
     servers: &Servers,
     request: &SubjectRequest,
@@ -28,7 +29,7 @@ pub(crate) async fn read_back(
         let applied = settings.read_back(first).await?;
         deployment.applied = applied.values;
         deployment.left_out = settings.left_out();
-        // The run began by listing the other settings that are left out.
+        // Only this omission is news to the user: the others were listed when the run began.
         if let Some(dropped) = applied.dropped {
             ui.say(&format!("{} leaves out {dropped}", request.name));
             deployment.left_out.push(dropped);

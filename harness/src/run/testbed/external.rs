@@ -1,4 +1,5 @@
-//! External servers, which the run did not start. It asks them first, and leaves nothing behind.
+//! External servers, which the run did not start. The run checks that they can take the load before it sends any, and
+//! removes what it created on them.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -23,14 +24,15 @@ use crate::shard::ShardSpec;
 /// How long removing one queue of a failed trial may take.
 const DISCARD_LIMIT: Duration = Duration::from_secs(15);
 
-/// The addresses of the subject's servers that this run reaches and did not start.
+/// Returns the addresses of the subject's external servers. The list is empty if the run started all of them.
 pub(super) fn given_servers(testbed: &Testbed, request: &SubjectRequest) -> Vec<String> {
     let servers = testbed.servers.endpoints(request).running;
     servers.iter().filter_map(|server| server.external_access()).map(External::shown).collect()
 }
 
-/// Asks the subject's servers from this machine whether they can take the load. For an external server that cannot list
-/// its queues, it also returns a lock, by which a later run learns if this one was killed.
+/// Checks from this machine whether the subject's servers can take the load, and returns the findings. For an external
+/// server that cannot list its queues, it also returns a lock file, by which a later run learns that this run was
+/// killed and may have left queues behind.
 pub(super) async fn examine(
     testbed: &Testbed,
     benchmark: &Benchmark,
@@ -40,6 +42,7 @@ pub(super) async fn examine(
     let addresses = given_servers(testbed, request);
     let is_external = !addresses.is_empty();
     let admitting = Box::pin(admission::admit(config, request, profile, is_external));
+    // After a stop signal the findings are empty, since no load will follow.
     let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
     let needs_lock = is_external && !admission.lists_leftovers && request.backend.traits().may_leave_data;
     if !needs_lock {
@@ -53,12 +56,12 @@ pub(super) async fn examine(
         admission.warn(WarningCode::Leftovers, request, &text);
     }
     let prefix = format!("{RUN_PREFIX}{}-{}-", output.short_id, request.plain_name());
-    // A run works without a cache that it can write.
+    // The lock is optional: a run must also work if the cache folder cannot be written.
     (admission, UsageLock::begin(&folder, &server, &prefix).ok())
 }
 
-/// Removes the queues of a trial whose processes failed, and so may not have done it. A server that the run started needs
-/// none of that, since it is discarded.
+/// Removes the queues called `name` after a trial whose processes failed, and so may not have removed them. Only
+/// external servers need this: those that the run started are discarded after a failed trial.
 pub(super) async fn clean_up(testbed: &Testbed, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
     if request.backend.server_kinds().is_empty() {
         return;
@@ -73,7 +76,7 @@ pub(super) async fn clean_up(testbed: &Testbed, request: &SubjectRequest, spec: 
     }
 }
 
-/// Removes a trial's queues, or its keys in a store, if they carry its `name`.
+/// Removes a trial's queues, or its keys in a store. For safety, it removes only what carries the trial's `name`.
 pub(super) async fn discard_queues(
     config: &serde_json::Value,
     profile: &Profile,
@@ -91,6 +94,7 @@ pub(super) async fn discard_queues(
     let workload = &profile.workload;
     for topic in 0..profile.queues() {
         let mut queue = queue.clone();
+        // Give the settings the name of this topic's queue.
         queue.among(topic);
         let groups: Vec<_> =
             (0..workload.reading_groups()).map(|group| subscription(trial_id, topic, group).group).collect();
@@ -101,15 +105,16 @@ pub(super) async fn discard_queues(
     Ok(())
 }
 
-/// A note that this run uses a server which cannot list its queues. The file is locked while the run lives, and removed
-/// when it ends. So one without a lock is that of a killed run.
+/// A file which notes that this run uses a server that cannot list its queues. The file is locked while the run lives,
+/// and removed when the run ends. So a file without a lock is that of a killed run.
 pub(super) struct UsageLock {
     path: PathBuf,
     _locked: File,
 }
 
 impl UsageLock {
-    /// Writes and locks a note in `folder` that this run creates names with `prefix` on the server with this hash.
+    /// Writes and locks a note in `folder` that this run creates names with `prefix`. `server` is a hash of the
+    /// server's addresses.
     fn begin(folder: &Path, server: &str, prefix: &str) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let path = folder.join(format!("{server}.{prefix}"));

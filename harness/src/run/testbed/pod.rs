@@ -20,7 +20,8 @@ const SOCKET: &str = "/tmp/queuebench.sock";
 /// How long a pod waits for a runner whose stream broke. That runner first ends the trial on the other pods.
 const RECONNECT_LIMIT: Duration = Duration::from_secs(90);
 
-/// Ends when no agent has been there for a while. The first may take `start_timeout` longer.
+/// Keeps the pod alive, and returns when no agent has been connected for `RECONNECT_LIMIT`. The first agent may take
+/// `start_timeout` longer to come. After `stop`, it returns as soon as all agents are gone.
 pub(crate) async fn hold(start_timeout: Duration, stop: &CancellationToken) -> anyhow::Result<()> {
     let listener = UnixListener::bind(SOCKET).with_context(|| format!("cannot create {SOCKET}"))?;
     let mut agents = FuturesUnordered::new();
@@ -38,7 +39,8 @@ pub(crate) async fn hold(start_timeout: Duration, stop: &CancellationToken) -> a
     }
 }
 
-/// Returns when an agent has closed its connection. After `stop`, it first tells the agent by ending the agent's input.
+/// Returns when an agent has closed its connection. If `stop` is cancelled first, it tells the agent so by closing the
+/// connection's writing side, and goes on waiting.
 async fn until_gone(mut agent: UnixStream, stop: &CancellationToken) {
     if stop.run_until_cancelled(agent.read_u8()).await.is_none() {
         let _ = agent.shutdown().await;
@@ -47,7 +49,8 @@ async fn until_gone(mut agent: UnixStream, stop: &CancellationToken) {
     }
 }
 
-/// The agent's connection. Its input ends when the pod is being deleted.
+/// Connects an agent to the pod's main process, which keeps the pod alive for as long as the connection is open.
+/// Reading from the connection ends when the pod is being deleted.
 pub(crate) async fn join() -> anyhow::Result<UnixStream> {
     // The pod counts as running a moment before its main process listens.
     for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! The first run on a machine: servers are built or pulled side by side, and those that are ready start and warm up
+//! Builds or pulls the servers that a machine does not have yet, side by side. Those that are ready start and warm up
 //! meanwhile. Nothing is measured until the last build has ended.
 
 use std::cell::RefCell;
@@ -16,17 +16,20 @@ use super::{Testbed, external, warm_up};
 /// How often the runner looks for a subject whose servers are built. With all servers cached, no poll takes place.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Builds or pulls the missing servers of all benchmarks. With `starts_early` it starts and loads the benchmarks meanwhile, each
-/// once its own servers are built.
+/// Builds or pulls the missing servers of all benchmarks. With `starts_early`, each benchmark starts and warms up as
+/// soon as its own servers are built. A build that fails is remembered, and reported when its subject is admitted.
 pub(crate) async fn prepare(testbed: &mut Testbed, benchmarks: &[Benchmark], starts_early: bool) {
+    // Load machines use only servers that run already.
     if testbed.machines.is_some() {
         return;
     }
     // A build can be silent for minutes.
     let _heartbeat = testbed.ui.heartbeat("preparing the servers");
     let subjects: Vec<_> = benchmarks.iter().map(|benchmark| benchmark.request.clone()).collect();
+    // Decide first which servers run in containers and which as child processes, since that decides what to fetch.
     testbed.servers.choose_store_via(&subjects).await;
     Box::pin(testbed.servers.choose_upgrade_via(benchmarks)).await;
+    // A requested version that cannot be obtained ends the run, so nothing else needs to be built.
     if !Box::pin(testbed.servers.obtain_releases(&subjects)).await {
         return;
     }

@@ -1,4 +1,5 @@
-//! Ends a load before it fills this machine's disk or memory.
+//! Ends a load before it fills this machine's disk or memory. A *space* is a disk, the memory, or a cgroup's memory
+//! limit. Its *reserve* is the number of bytes that must stay free there.
 //!
 //! A fast load ends further from the reserve, because it takes a moment to end. So does a backlog of large messages, whose
 //! consumers need memory to fetch it.
@@ -18,9 +19,11 @@ use crate::run::experiment::room::{Room, Space, rough_size};
 use crate::run::trial::shards::Finished;
 use crate::ui::TrialBar;
 
-/// A look reads a few small files. At 1 GB/s, a server writes 100 MB between two of them.
+/// The time between two looks at the free space. A look reads a few small files. At 1 GB/s, a server writes 100 MB
+/// meanwhile.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// A load takes some time to end. So it must end while there is room for what it took in so many intervals.
+/// A load takes some time to end. So it is ended while there is still room for as much as it took in this many
+/// intervals.
 const LOOKAHEAD: usize = 5;
 /// A fetched message may be in the server's reply, in the client's buffer and with the consumer, all at once.
 const FETCH_COPIES: u64 = 3;
@@ -52,8 +55,8 @@ struct Trend {
 #[error("{0}")]
 pub(super) struct Shortage(String);
 
-/// Waits for `load`, and ends it by `stop` if the disk or the memory is down to its reserve. The trial then has the figures
-/// up to that moment.
+/// Waits for `load`, and ends it early by cancelling `stop` if the disk or the memory is down to its reserve. The trial
+/// then has the figures up to that moment, and is marked as cut short.
 pub(super) async fn guard(
     servers: &Servers,
     request: &SubjectRequest,
@@ -75,7 +78,7 @@ pub(super) async fn guard(
         servers.reserves.until_memory_runs_out().await;
         bar.warn("killing the servers, because the memory is still running out");
         for server in servers.endpoints(request).running {
-            // It refuses if the server has ended, or is not ours.
+            // `kill` fails if the server has ended or is external, and either is fine here.
             let _ = server.kill().await;
         }
         std::future::pending().await
@@ -85,7 +88,7 @@ pub(super) async fn guard(
         never = kill_servers => never,
     };
     let mut finished = finished.map_err(|failure| failure.context(shortage.clone()))?;
-    // A load that had reached its end is whole.
+    // A load that reached its planned end all the same is not marked.
     if finished.result.partial {
         let trial = &mut finished.result.trial;
         trial.add_fact(Fact::Shortage(shortage.to_string()));
@@ -94,10 +97,12 @@ pub(super) async fn guard(
     Ok(finished)
 }
 
-/// The most bytes that all consumers fetch at once when they begin to work off a backlog. It is 0 if no phase builds one.
+/// Returns the most bytes that all consumers fetch at once when they begin to work off a backlog, or 0 if no phase
+/// builds a backlog.
 fn first_fetch_bytes(profile: &Profile) -> u64 {
     let prefetch = match &profile.consumer {
         Some(consumer) => u64::from(consumer.prefetch()),
+        // Every subscription has the same default prefetch, so any ids will do.
         None => queuebench_harness::trial::subscription(0, 0, 0).prefetch as u64,
     };
     let backlog_phases = profile.phases.iter().filter(|phase| !profile.consumes_in(phase));
@@ -108,29 +113,31 @@ fn first_fetch_bytes(profile: &Profile) -> u64 {
 }
 
 impl Reserves {
-    /// `out` is the folder of the runs.
+    /// Sets the reserves of the memory and of the disk under `out`, the folder of the runs.
     pub(super) fn new(out: &Path) -> Self {
         let out = Space::Disk { folder: out.to_owned(), flag: "--out" };
         let others = Space::memory().into_iter().chain([out]).filter_map(Reserve::in_space).collect();
         Self { of_data: None, others, reached: Cell::new(None) }
     }
 
+    /// Sets the reserve of the disk under the servers' data `folder`; `None` is the default folder.
     pub(super) fn keep_data_in(&mut self, folder: Option<&Path>) {
         self.of_data = Reserve::in_space(Space::data(folder));
     }
 
-    /// The shortage that ended the last load, if one did. The caller must free the space.
+    /// Returns and forgets the shortage that ended the last load, if one did. The caller must free the space.
     pub(super) fn take_reached(&self) -> Option<Shortage> {
         self.reached.take()
     }
 
-    /// The reserves that matter to a subject. That of the data's disk does so only if it `keeps_data` there.
+    /// Returns the reserves that matter to a subject. The disk of the servers' data matters only if the subject
+    /// `keeps_data` there.
     fn watched(&self, keeps_data: bool) -> impl Iterator<Item = &Reserve> {
         let of_data = if keeps_data { self.of_data.as_ref() } else { None };
         of_data.into_iter().chain(&self.others)
     }
 
-    /// A space that is at its reserve already.
+    /// Returns a shortage if any space is down to its reserve already.
     pub(super) fn shortage(&self, keeps_data: bool) -> Option<Shortage> {
         self.watched(keeps_data)
             .find_map(|reserve| reserve.check(reserve.space.room()?, &mut Trend::default()))
@@ -143,7 +150,8 @@ impl Reserves {
         }
     }
 
-    /// Returns when the load must end.
+    /// Watches the spaces, and returns the shortage as soon as the load must end. `fetch_bytes` is what the consumers
+    /// will fetch at once from a backlog.
     async fn until_short(&self, keeps_data: bool, fetch_bytes: u64) -> Shortage {
         let mut watched: Vec<_> = self
             .watched(keeps_data)
@@ -163,7 +171,7 @@ impl Reserves {
 }
 
 impl Reserve {
-    /// `None` if the size of the space cannot be read.
+    /// Returns the reserve for a space, or `None` if the size of the space cannot be read.
     fn in_space(space: Space) -> Option<Self> {
         Some(Self { bytes: space.room()?.reserve(), space })
     }
@@ -184,6 +192,7 @@ impl Reserve {
         trend.recent.push_front(free);
         trend.recent.truncate(LOOKAHEAD);
         let taken = trend.free_at_start.get_or_insert(free).saturating_sub(free);
+        // Consumers need memory to fetch the backlog. They fetch no more than the load has stored so far.
         let needed_to_drain = if self.is_memory() { FETCH_COPIES * taken.min(trend.fetch_bytes) } else { 0 };
         if free.saturating_sub(needed_to_end + needed_to_drain) > self.bytes {
             return None;

@@ -1,4 +1,8 @@
 //! The servers of a run: each started once, for all subjects that need it.
+//!
+//! A *subject* is a system under test. It has one *part* for each server or cluster that it needs, and a *composite*
+//! subject writes to several child queues. An *external* server is one that the user gave by address, and that the run
+//! only connects to. `Via` says whether a server runs in a container or as a child process (`Native`).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -89,7 +93,7 @@ impl From<containers::StartError> for Failure {
 }
 
 impl Failure {
-    /// One that is not the server's own, and so has no log.
+    /// Creates a failure that did not come from the server itself, and so has no log.
     fn with_reason(reason: String) -> Self {
         Self { reason, log: None, has_run: false, lacks_tool: false }
     }
@@ -180,7 +184,7 @@ impl Servers {
         }
     }
 
-    /// Starts every server itself, whatever the environment names.
+    /// Makes the run start every server itself, even if the environment names a running one.
     pub(crate) fn ignore_external(&mut self) {
         self.takes_external = false;
     }
@@ -195,7 +199,8 @@ impl Servers {
         self.needs.clone()
     }
 
-    /// Adds to a record what is known of the servers' data and starts. Call it before the statistics.
+    /// Adds to a record where the servers kept their data, which did not start as asked, and which subjects shared a
+    /// server. Call it before the statistics are computed.
     pub(crate) fn annotate(&self, run: &mut Run) {
         self.facts.annotate(run, &self.logs.with_file_name("log.txt"));
         facts::mark_shared_servers(run, &Vec::from_iter(self.running.iter().map(|entry| &entry.users)));
@@ -228,7 +233,7 @@ impl Servers {
         }
     }
 
-    /// A server's options from the environment, with the address that the user has given for it, if any.
+    /// Returns a server's options from the environment, with the address that the user has given for it, if any.
     fn users_options(&self, backend: containers::Server) -> containers::StartOptions {
         let mut options = containers::StartOptions::from_env(backend);
         if let Some((_, address)) = self.given.iter().rfind(|(server, _)| *server == backend) {
@@ -240,13 +245,14 @@ impl Servers {
         options
     }
 
-    /// Shows the user each step of a build or a pull.
+    /// Returns a callback that shows the user each step of a build or a pull.
     fn progress(&self) -> containers::Progress {
         let ui = self.ui.clone();
         containers::Progress::new(move |text| ui.say(text))
     }
 
-    /// How the nodes of a cluster subject are started: as children, unless containers are asked for.
+    /// Returns how the nodes of a cluster subject are started: as child processes, unless the user asked for
+    /// containers.
     fn nodes_via(&self) -> containers::Via {
         if self.via == containers::Via::Docker { self.via } else { containers::Via::Native }
     }
@@ -265,15 +271,15 @@ impl Servers {
         }
     }
 
-    /// One future for each kind of server that `requests` need, which builds or pulls it if it is missing. A single
-    /// kind needs none: its start does the same.
+    /// Returns one future for each kind of server that `requests` need, which builds or pulls it if it is missing.
+    /// Returns none if there is only one kind: nothing could run side by side, and starting the server builds it too.
     pub(crate) fn builds(
         &self,
         requests: &[SubjectRequest],
     ) -> Vec<impl Future<Output = Result<containers::Server, Box<Entry>>> + use<>> {
         let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
         for Part { server, deployment, .. } in requests.iter().flat_map(SubjectRequest::parts) {
-            // `obtain_releases` has got those that name their release.
+            // `obtain_releases` has already fetched the servers for which a version or a fork is named.
             if !deployment.setup.names_release() && wanted.iter().all(|(known, _)| *known != server) {
                 wanted.push((server, deployment));
             }
@@ -318,7 +324,7 @@ impl Servers {
                 self.facts.without_tool.insert(request.name.clone());
             }
             self.facts.failed.insert(request.name.clone(), log);
-            // The reason outlives the name that the folder has during the run.
+            // The run's folder is renamed at the end, so the log paths in the reason must have its final name.
             let final_logs = facts::final_path(&self.logs);
             return Err(reason.replace(&*self.logs.to_string_lossy(), &final_logs.to_string_lossy()));
         }
@@ -328,6 +334,7 @@ impl Servers {
                 entry.users.insert(request.name.clone());
             }
         }
+        // Note it for a warning if a container failed and the server runs as a child process instead.
         let container_failure = self.members_for(request).find_map(containers::Running::container_failure);
         if let Some(failure) = container_failure.map(str::to_owned) {
             self.facts.replaced.insert(request.name.clone(), failure);
@@ -366,8 +373,9 @@ impl Servers {
         installed.ok_or("interrupted")?.map_err(|error| error.to_string())
     }
 
-    /// How to start or reach one server of a subject. The subject's own `deployment` goes before what the user has said
-    /// about all servers of that kind. `subject` becomes part of the name of its log.
+    /// Returns the options with which to start or reach one server of a subject. The subject's own `deployment`
+    /// overrides what the user has said about all servers of that kind. `subject` becomes part of the name of the
+    /// server's log.
     fn options_for(
         &self,
         backend: containers::Server,
@@ -391,7 +399,8 @@ impl Servers {
         } else {
             options.time_limit + TIME_FOR_A_REPLICA * u32::from(deployment.replicas).saturating_sub(1)
         };
-        // The variable of the environment names an image of the usual release.
+        // An image named in the environment is one of the default release, so the subject's own image or release
+        // overrides it.
         if deployment.image.is_some() || deployment.setup.names_release() {
             options.image.clone_from(&deployment.image);
         }
@@ -405,7 +414,8 @@ impl Servers {
         with_own_program(backend, options)
     }
 
-    /// Whether a server is to be a container or a process. `is_given` says that the user has named an address for its kind.
+    /// Decides whether a server is to be a container or a child process. `is_given` says that the user has named an
+    /// address for this kind of server.
     fn via_for(
         &self,
         backend: containers::Server,
@@ -421,13 +431,15 @@ impl Servers {
         } else if self.releases.native.contains(&backend) {
             containers::Via::Native
         } else if backend.has_members() {
+            // Compared stores are all started the same way, so that they have the same network path.
             self.store_via.unwrap_or(self.via)
         } else {
             self.via
         }
     }
 
-    /// The first server of a kind is named after that kind, and any other after its subject too.
+    /// Returns the name for a server and its log. The first server of a kind is named after the kind, with `-flushed`
+    /// if it was asked to flush. A later server, or one of a named release, is named after its subject too.
     fn usual_name(&self, backend: containers::Server, deployment: &Deployment, subject: &str) -> String {
         if self.named.contains(&backend) || deployment.setup.names_release() {
             return format!("{backend}.{subject}");
@@ -442,6 +454,8 @@ impl Servers {
         let backend = part.server;
         let deployment = &part.deployment;
         let mut subject = request.plain_name();
+        // The server of a composite's child gets the child's name too, unless that is only the name of the server's
+        // kind.
         if part.child().is_some_and(|child| child != backend.name()) {
             subject = format!("{subject}.{}", part.request.plain_name());
         }
@@ -449,6 +463,7 @@ impl Servers {
         let verb = if options.external.is_some() { "connecting to" } else { "starting" };
         let step = self.ui.step(&format!("{verb} {}", deployment.setup.fork.unwrap_or(backend.name())));
         options.progress = step.progress();
+        // Make the name unique, so that no server overwrites the log of another.
         options.name = options.name.map(|usual| self.log_names.take(usual, backend, request));
         let nodes = if options.external.is_some() { 1 } else { deployment.replicas.into() };
         options.needs = part.request.with_client_settings(self.needs());
@@ -494,7 +509,7 @@ impl Servers {
         self.set_of(part)?.members().first()
     }
 
-    /// The part's servers, if we started them.
+    /// Returns the part's servers if this run started them, and so may inject faults into them.
     fn breakable_of(&self, part: &Part) -> Option<ServerSet<'_>> {
         self.set_of(part).filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
     }
@@ -509,7 +524,8 @@ impl Servers {
         request.parts().into_iter().filter(|part| self.set_of(part).is_none()).map(|part| part.server.name())
     }
 
-    /// Whether a server with the user's settings did not come up. That is an error, and no reason to skip a subject.
+    /// Whether a server that has settings from the user began to run but did not become ready. The settings are the
+    /// likely cause, so the run reports an error and does not merely skip the subject.
     pub(crate) fn refused_settings(&self, request: &SubjectRequest) -> bool {
         request.parts().iter().any(|part| {
             let failed_while_running = matches!(self.find(part), Some(Err(Failure { has_run: true, .. })));
@@ -530,12 +546,12 @@ impl Servers {
         self.members_for(request).filter_map(containers::Running::cores).collect()
     }
 
-    /// The servers that we started, and so may inject faults into.
+    /// Returns the subject's servers that this run started, and so may inject faults into.
     pub(crate) fn breakable(&self, request: &SubjectRequest) -> Vec<ServerSet<'_>> {
         request.parts().iter().filter_map(|part| self.breakable_of(part)).collect()
     }
 
-    /// As [`breakable`](Self::breakable), each with its name if it is the child of a composite.
+    /// Returns the same servers as `breakable`, each with the name of the composite's child that it serves, if any.
     pub(crate) fn breakable_children(
         &self,
         request: &SubjectRequest,
@@ -549,7 +565,7 @@ impl Servers {
         children
     }
 
-    /// The version that the servers report; our own for an embedded subject.
+    /// Returns the version that the subject's servers report, or queuebench's own if the subject has no server.
     pub(crate) fn version(&self, request: &SubjectRequest) -> String {
         let mut versions: Vec<_> = self.members_for(request).map(|s| s.version().to_owned()).collect();
         // Members of a cluster are of one version.
@@ -561,7 +577,7 @@ impl Servers {
         }
     }
 
-    /// How the record says that the subject was started.
+    /// Returns how the subject was started, for the record.
     pub(crate) fn provisioner(&self, request: &SubjectRequest) -> Provisioner {
         let backend = request.backend;
         let of_servers: Vec<_> = self.members_for(request).map(containers::Running::provisioner).collect();
@@ -595,12 +611,12 @@ impl Servers {
         parts
     }
 
-    /// Stops all of them.
+    /// Stops all servers that this run started, and forgets the others.
     pub(crate) async fn stop(&mut self) {
         self.stop_where(|_| true).await;
     }
 
-    /// Forgets the entries that are meant, and stops those of their servers that we started.
+    /// Forgets the entries for which `is_meant` is true, and stops those of their servers that this run started.
     async fn stop_where(&mut self, is_meant: impl Fn(&Entry) -> bool) {
         for entry in self.running.extract_if(.., |entry| is_meant(entry)).collect::<Vec<_>>() {
             let stopped = match entry.server {

@@ -11,7 +11,7 @@ use super::benchmark::Benchmark;
 use super::servers::Servers;
 use crate::admission::queue_of;
 
-/// The setup of a benchmark whose servers run, and whose client has the settings `config`.
+/// Describes, for the record, the setup of a benchmark whose servers run and whose client has the settings `config`.
 pub(super) fn describe(servers: &Servers, benchmark: &Benchmark, config: &serde_json::Value) -> Setup {
     let Benchmark { request, profile, .. } = benchmark;
     let servers = servers.endpoints(request).running;
@@ -38,7 +38,8 @@ pub(super) fn describe(servers: &Servers, benchmark: &Benchmark, config: &serde_
     }
 }
 
-/// The servers' limits that the run has raised to fit the load, each as `key=default`. A limit that the user set is not one.
+/// Lists the servers' limits that the run has raised to fit the load, each as `key=default`. It leaves out those that
+/// the user set.
 fn raised_limits(servers: &[&Running], request: &SubjectRequest, profile: &Profile) -> Vec<String> {
     let load = &profile.workload;
     let clients_of_topic =
@@ -56,7 +57,8 @@ fn raised_limits(servers: &[&Running], request: &SubjectRequest, profile: &Profi
     raised.into_iter().collect()
 }
 
-/// What the subject is. A queue's client says that itself.
+/// Returns a sentence for the report that says what the subject is. For a queue, the sentence comes from its client,
+/// which may have none.
 fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
     let backend = request.backend;
     Some(match backend.family() {

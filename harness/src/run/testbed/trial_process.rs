@@ -1,5 +1,9 @@
 //! A *pass* is one go of a profile over one subject: a trial, or a part of a warm-up. This module prepares its processes,
 //! runs them and collects their result.
+//!
+//! A *subject* is a system under test. The *shards* are the processes that generate the load, and the *runner* is this
+//! process. *Companions* are processes that live for one pass: the services of a pipeline, or the nodes of a cluster.
+//! The *meter* measures how much other work on the machine disturbs the pass.
 
 use std::path::Path;
 use std::time::Duration;
@@ -49,13 +53,15 @@ pub(crate) struct TrialParams<'a> {
     pub(crate) profile: &'a Profile,
 }
 
-/// Runs one pass. It ends early if it would fill this machine's disk or memory.
+/// Runs one pass, and notes in its result any server that ended by itself. A load on this machine is ended early if it
+/// would fill the disk or the memory.
 pub(crate) async fn run_pass(
     testbed: &Testbed,
     benchmark: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
 ) -> anyhow::Result<Finished> {
+    // With a token of its own, this pass can be ended without stopping the run.
     let stop = testbed.stop.child_token();
     let load = Box::pin(run_with_companions(testbed, benchmark, pass, bar, &stop));
     let finished = match testbed.machines {
@@ -65,7 +71,8 @@ pub(crate) async fn run_pass(
     aftermath::note_ended_servers(finished, testbed.servers.endpoints(&benchmark.request).running).await
 }
 
-/// Starts what the pass needs beside the servers, runs its load, stops those again, and keeps the files that matter.
+/// Starts the companions that the pass needs, runs its load, and stops the companions again. Of the shards' files, it
+/// keeps only the evidence about faulty messages and a store's history.
 async fn run_with_companions(
     testbed: &Testbed,
     benchmark: &Benchmark,
@@ -86,10 +93,13 @@ async fn run_with_companions(
     spec.index = pass.index;
     spec.position = pass.position;
     if testbed.machines.is_none() {
+        // Measure the default pacing slack once here, or each shard would measure its own. Load machines do so
+        // themselves.
         spec.profile.fix_pacing_slack();
     }
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
     if shards == 1 {
+        // If the profile asked for several shards, the single one gets the consumers' workers of them all.
         spec.profile.gather_workers();
     }
     let scratch = output.folder.join("shards").join(&file_name);
@@ -126,13 +136,14 @@ impl<'a> Load<'a> {
         let servers = &testbed.servers;
         let (timeline, extension) = self.plan_faults(spec).await?;
         let pids = || [servers.pids(request), companions.pids()].concat();
-        // Polling the services costs them a little, so only a soak test does it.
+        // Polling the services for their number of tasks costs them a little, so only a soak test (`judge_growth`) does
+        // it.
         let watched = if pass.profile.judge_growth { companions.watch_tasks() } else { None };
         let remote = match &testbed.machines {
             Some(machines) => Some(machines.prepare(spec, shards, Some((request, name))).await?),
             None => None,
         };
-        // A short load is not worth the second that the idle rate takes.
+        // Measuring how much the idle disk writes takes a second, which is not worth it before a short load.
         let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
         let device = servers.data_device(request, is_long && remote.is_none()).await;
         let metrics = self.begin_metrics(spec);
@@ -148,6 +159,7 @@ impl<'a> Load<'a> {
             remote: remote.as_ref(),
             isolation: testbed.isolation,
             user_code: testbed.user_code.of_trial(&request.name, pass.is_warm_up),
+            // If the servers are confined to some cores, the shards get the others.
             cores: Cores::beside(&servers.cores(request)),
         };
         // This machine's disturbance says nothing about shards on others.
@@ -170,6 +182,7 @@ impl<'a> Load<'a> {
         if let Some(meter) = meter {
             meter.finish(&mut finished.result.trial, finished.result.started_ns);
             if context.cores.is_none() {
+                // The shards shared the servers' cores, so mark the phases in which they took CPU that a server needed.
                 full_machine::judge(&mut finished.result.trial.phases, spec);
             }
         }
@@ -178,7 +191,7 @@ impl<'a> Load<'a> {
         Ok(finished)
     }
 
-    /// Begins the series of this pass, if the run has `--metrics`.
+    /// Begins the live metrics of this pass. Returns `None` if the run has no `--metrics`.
     fn begin_metrics(&self, spec: &ShardSpec) -> Option<TrialMetrics> {
         let metrics = self.testbed.ui.metrics()?;
         let has_consumers = self.request.backend.traits().has_consumers;
@@ -189,15 +202,16 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// Returns the faults that the runner will inject, and what extends the load until they are over. The profile in `spec`
-    /// loses those faults that could wipe a server but cannot hit this subject.
+    /// Returns the timeline of the faults that the runner will inject, and an extension of the load if those faults may
+    /// outlast it. It also removes from the profile in `spec` the faults that restart a server but cannot hit this
+    /// subject.
     async fn plan_faults(
         &self,
         spec: &mut ShardSpec,
     ) -> anyhow::Result<(Timeline<'a>, Option<LoadExtension>)> {
         let Self { testbed, request, pass, companions, stop, .. } = *self;
         let sets = testbed.servers.breakable_children(request);
-        // The last trial's faults may have left a replica behind.
+        // Wait for replicas that the last trial's faults have left behind to catch up.
         for (_, set) in &sets {
             stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
         }
@@ -205,12 +219,16 @@ impl<'a> Load<'a> {
         let mut faults = pass.profile.faults.clone();
         let timeline =
             Timeline::new(&faults, sets, companions.nodes.as_ref(), &companions.queue, seed).stopped_by(stop);
-        // A subject that is spared needs no witness queue and no extension.
+        // For a fault that restarts a server, the shards set up a control queue that shows lost data, and may extend
+        // the load. Neither is needed if the fault cannot hit this subject.
         faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
         spec.profile.faults = faults;
         let extension = LoadExtension::add_to(&mut spec.profile);
+        // An extended load goes on undisturbed for the time `calm` after an upgrade and after the last fault.
         let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
+        // Add the faults that are functions in the user's load test.
         timeline.add_own_faults(&pass.profile.faults, &testbed.user_code.faults);
+        // A fault that kills a client hits an extra process, the victim, since the trial's own clients must survive.
         if Victim::is_possible(request.backend) {
             let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
             timeline.kill_clients(&pass.profile.faults, &victim);
@@ -218,9 +236,10 @@ impl<'a> Load<'a> {
         Ok((timeline, extension))
     }
 
-    /// Adds what the runner has seen of the machine.
+    /// Adds to a trial the CPU, memory and disk use that the runner has sampled, and notes what could not be measured.
     fn add_usage(&self, finished: &mut Finished, spec: &ShardSpec) {
         let Finished { result, usage, warnings, .. } = finished;
+        // This process runs a command for another machine, perhaps in a pod whose CPU limit has throttled the load.
         if let Some(here) = &self.testbed.whereabouts {
             warnings.extend(judge_throttling(&mut result.trial, &here.machine));
         }
@@ -233,10 +252,12 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Adds what an acknowledgement survives, and whether the faults went beyond that.
+    /// Corrects the result's durability (what an acknowledged message survives), and notes if the faults went beyond
+    /// it. A loss then breaks no guarantee.
     fn add_promise(&self, result: &mut ShardOutput, timeline: &Timeline<'_>) {
         let Self { testbed, request, pass, companions, .. } = *self;
-        // A pipeline's client cannot see the queue behind the gateway.
+        // A pipeline's client cannot see that the queue behind the gateway is replicated, so take that from the
+        // deployment.
         if companions.has_pipeline()
             && Deployment::from_request(request).usual_durability() == Durability::NodeLoss
         {
@@ -250,15 +271,17 @@ impl<'a> Load<'a> {
     }
 }
 
-/// Gives the children of a composite the names that the user chose. The trial knows them only by their backends.
+/// Gives the children of a composite (a subject that writes to several queues) the names that the user chose. The trial
+/// knows them only by their backends.
 fn name_children(trial: &mut queuebench_model::Trial, request: &SubjectRequest) {
     for (holding, child) in trial.holdings.iter_mut().zip(request.children()) {
         holding.child = child.name;
     }
 }
 
-/// The processes of all servers of the run: `of_subject`, and those of the other subjects. The meter takes any further
-/// process for a stranger, so this is `None` if the subject may have processes that are not listed.
+/// Returns the process ids of all servers of the run: `of_subject`, and those of the other subjects. The meter counts
+/// every other process as a disturbance. So this returns `None` if the subject may have processes that cannot be
+/// listed.
 fn all_server_pids(
     testbed: &Testbed,
     request: &SubjectRequest,
@@ -282,7 +305,7 @@ fn all_server_pids(
     Some(pids)
 }
 
-/// The history of a store's trial stays with the run, for `queuebench verify`.
+/// Moves the history of a store's operations from `scratch` into the run's folder, for `queuebench verify`.
 fn keep_history(output: &RunOutput, scratch: &Path, name: &str) -> anyhow::Result<()> {
     let folder = output.folder.join("histories");
     std::fs::create_dir_all(&folder)?;
@@ -304,7 +327,8 @@ fn hash_text(text: &str) -> u64 {
     text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)))
 }
 
-/// A subject's part in the names of its queues. PostgreSQL has the tightest limit on those, so a long name ends in a hash.
+/// Returns the subject's name as it appears in the names of its queues. PostgreSQL has the tightest limit on those, so
+/// a long name is cut and ends in a hash.
 fn short_name(request: &SubjectRequest) -> String {
     const LONGEST: usize = 16;
     const HASH_DIGITS: usize = 6;
@@ -316,7 +340,8 @@ fn short_name(request: &SubjectRequest) -> String {
     format!("{}-{}", &name[..LONGEST - HASH_DIGITS - 1], &hash[..HASH_DIGITS])
 }
 
-/// Each round draws its load anew, alike for all subjects. Otherwise an interval would show none of the load's chance.
+/// Returns the seed of a round's random load, given the run's seed. All subjects of a round get the same load. Each
+/// round gets another, so that confidence intervals include the load's own randomness.
 fn load_seed(of_run: u64, round: u32) -> u64 {
     if round == 0 { of_run } else { mix(!of_run, round.into()) }
 }

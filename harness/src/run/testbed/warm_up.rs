@@ -37,7 +37,8 @@ const BUDGET_PARTS: u32 = 7;
 /// Detects when a subject has stopped getting faster.
 #[derive(Debug, Default)]
 struct SteadyStateDetector {
-    /// Response time and CPU per message at their last improvement, so that small gains accumulate.
+    /// The response time and the CPU per message, each at its last improvement. Comparing with these, and not with the
+    /// last pass, lets small gains add up.
     levels: Option<[f64; 2]>,
     stable_passes_wanted: u32,
     stable_passes: u32,
@@ -49,7 +50,8 @@ impl SteadyStateDetector {
         Self { stable_passes_wanted, ..Self::default() }
     }
 
-    /// Records the response time and the CPU per message of one pass.
+    /// Records the response time and the CPU per message of one pass. If either has improved, the count of stable
+    /// passes starts again.
     fn record(&mut self, figures: [f64; 2]) {
         self.stable_passes += 1;
         let levels = self.levels.get_or_insert([f64::INFINITY; 2]);
@@ -61,8 +63,8 @@ impl SteadyStateDetector {
         }
     }
 
-    /// Whether a disturbed pass may be ignored. It hides an improvement, but on a machine that is never calm the warm-up
-    /// must end too.
+    /// Counts a pass that other work on the machine disturbed, and returns whether to ignore it. Such a pass can hide
+    /// an improvement. Only a few are ignored, so that the warm-up also ends on a machine that is never calm.
     fn excuse(&mut self) -> bool {
         self.excused_passes += 1;
         self.excused_passes <= self.stable_passes_wanted
@@ -82,7 +84,8 @@ pub(crate) struct WarmUpPlan {
 }
 
 impl WarmUpPlan {
-    /// A warm-up that the profile does not set must leave most of a budget to the rounds.
+    /// Plans the warm-up of a profile. A length that the profile sets is used as it is. Otherwise, if the run
+    /// `has_budget` (a time limit for its rounds), the warm-up is brief and leaves most of that time to the rounds.
     pub(crate) fn from_profile(profile: &Profile, has_budget: bool) -> Self {
         let mut limit = profile.warm_up_limit();
         if profile.warm_up.is_some() {
@@ -91,7 +94,7 @@ impl WarmUpPlan {
         if has_budget {
             limit = limit.min(profile.budget.0 / BUDGET_PARTS);
         }
-        // Too few trials for a comparison of speed.
+        // A run with too few trials to compare speeds needs no thorough warm-up.
         let is_only_for_faults = (profile.trials as usize) < TRIALS_MIN;
         Self { limit, is_brief: has_budget || is_only_for_faults }
     }
@@ -101,7 +104,7 @@ impl WarmUpPlan {
 pub(crate) struct WarmUp {
     pub(crate) took_s: f64,
     pub(crate) is_settled: bool,
-    /// Whether it ran long enough to show that.
+    /// Whether it ran long enough to show if the subject settles.
     pub(crate) is_conclusive: bool,
     /// The pass in which the subject broke its promise.
     pub(crate) broken: Option<Box<Finished>>,
@@ -109,10 +112,10 @@ pub(crate) struct WarmUp {
     pub(crate) outages: Vec<queuebench_model::UnplannedOutage>,
 }
 
-/// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. Returns `None` if the subject
-/// keeps no servers between trials, or a pass failed.
-///
-/// `others` are the subjects that get a warm-up too. `label` is part of the names of the passes' queues.
+/// Warms a benchmark up: runs short passes of its load until the subject has settled or broken its guarantee, the time
+/// limit is reached, or `enough` is cancelled. Returns `None` if there is nothing to warm up (no time, no server or no
+/// suitable phase), after a stop signal, or if a pass failed or was cut short. `others` are the subjects that get a
+/// warm-up too. `label` is part of the names of the passes' queues.
 pub(crate) async fn run_passes(
     testbed: &Testbed,
     benchmark: &Benchmark,
@@ -181,10 +184,12 @@ pub(crate) async fn run_passes(
     Some(WarmUp { took_s, is_settled, is_conclusive, broken, outages })
 }
 
-/// The fewest passes without an improvement that show a subject to be warm. `all` are the subjects of the run.
+/// Returns how many passes without an improvement a brief warm-up needs. With 0, the warm-up ends after its first pass.
+/// `all` are the subjects of the run.
 fn fewest_stable_passes(request: &SubjectRequest, all: &[SubjectRequest]) -> u32 {
     let servers = request.backend.server_kinds();
-    // A composite with the usual settings shares its servers with the subjects that are named after them.
+    // A composite (a subject on several kinds of server) with default settings shares those servers with the plain
+    // subjects of the same kinds, whose own warm-ups warm them.
     let is_warmed_by_others = servers.len() > 1
         && !request.backend.has_own_processes()
         && request.overrides.is_empty()
@@ -203,7 +208,8 @@ fn is_usual_subject_of(request: &SubjectRequest, server: Server) -> bool {
     request.backend.name() == server.name() && request.overrides.keys().all(|key| key == "message_ids")
 }
 
-/// The geometric mean of the phases' p95 response times, and the CPU time per message.
+/// Returns the two figures that show whether a subject still gets faster: the geometric mean of the phases' p95
+/// response times, and the CPU time per message.
 fn response_and_cpu(trial: &Trial) -> [f64; 2] {
     let logarithms: Vec<f64> =
         trial.phases.iter().map(|phase| phase.response_us.p95).filter(|us| *us > 0.0).map(f64::ln).collect();
@@ -213,15 +219,16 @@ fn response_and_cpu(trial: &Trial) -> [f64; 2] {
     [mean.exp(), trial.resources.subject.cpu_us_per_message.unwrap_or(f64::INFINITY)]
 }
 
-/// The measured phases, shortened and at constant rates. `None` if no phase qualifies or the profile has users.
+/// Returns the load of one warm-up pass: the measured phases of `base`, shortened, at constant rates and without
+/// faults. Returns `None` if no phase is suitable, or the profile simulates users.
 fn warm_up_profile(base: &Profile) -> Option<Profile> {
     let measured: Vec<&Phase> = base.phases.iter().filter(|phase| phase.measured).collect();
     if measured.is_empty() || !base.users.is_empty() {
         return None;
     }
     let longest = (PASS_DURATION / u32::try_from(measured.len()).ok()?).max(PHASE_SHARE_MIN);
-    // A backlog of jobs warms no server up, and each pass would wait for it. So no phase may outrun the workers, as a
-    // closed one would.
+    // A backlog of jobs warms no server up, and each pass would wait for it. So rates are capped at what the consumers'
+    // workers can finish. A closed phase, which sends as fast as it can, is left out if an open one can do the job.
     let most_per_s = base.worker_limit_per_s().unwrap_or(f64::INFINITY);
     let skips_closed = most_per_s.is_finite() && measured.iter().any(|phase| phase.model == Model::Open);
 
@@ -249,7 +256,7 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
     Some(profile)
 }
 
-/// The constant rate that stands for a shape in a warm-up. A trace has none.
+/// Returns the constant rate that stands for a changing rate in a warm-up, or `None` for a trace.
 fn steady_rate(shape: &RateShape) -> Option<Rate> {
     match shape {
         RateShape::Constant(rate) => Some(*rate),

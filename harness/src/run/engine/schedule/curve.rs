@@ -1,4 +1,7 @@
-//! Schedules the trials of a run with a curve.
+//! Schedules the trials of a run with a curve, which shows how each subject (a system under test) does at rising rates.
+//! The rates come from a fixed *ladder*: 1, 2 and 5 in each decade are *coarse*, and those between are *fine*. A rate
+//! is *kept* if the subject kept up with it, and a curve's *end* is where the subject falls behind. A trial is *calm*
+//! if no other work on the machine disturbed it.
 //!
 //! A *climb* is one trial that goes up through several rates. Each trial of a round is followed by a climb of the same
 //! subject, and more climbs follow the rounds. A climb has only the rates that still lack trials.
@@ -26,9 +29,9 @@ use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder, steps_of};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
-/// A rate gets further trials in place of so many disturbed ones.
+/// Up to this many disturbed trials at a rate are made up for by further trials.
 const DISTURBED_MAX: usize = 2;
-/// A climb reaches at most this far above the highest rate that was kept.
+/// A climb goes up to at most this multiple of the highest rate that was kept.
 const REACH: f64 = 200.0;
 /// A curve begins at most at this share of the highest rate that was kept, so that it has a few points.
 const LOWEST_SHARE_OF_KEPT: f64 = 0.25;
@@ -45,9 +48,11 @@ const SEARCHING_CLIMBS_MAX: u32 = 7;
 const CHECKS_MAX: usize = 6;
 /// After so many checks that failed, each further one halves the rate.
 const CLOSE_CHECKS_MAX: usize = 3;
-/// One of the first checks goes at most two steps below the one that failed.
+/// A low delivered rate takes the next check down to no less than this share of the failed rate, about two ladder
+/// steps.
 const CHECK_SHARE_MIN: f64 = 0.625;
-/// From this share of what the workers can finish, they explain a backlog.
+/// From this share of the rate that the consumers' workers can finish, a backlog is blamed on them and not on the
+/// subject.
 const WORKERS_BUSY_SHARE: f64 = 0.9;
 /// The first pause between provisional pages. Each is twice the last, since drawing takes a while. A subject's first
 /// climb gets a page in any case.
@@ -68,7 +73,7 @@ pub(crate) struct Climbs {
     turns: usize,
     /// The time in climbs, which is not charged to the budget of the rounds.
     climbed: Duration,
-    /// Present from the order of a climb until the next call.
+    /// When the running climb was ordered; `None` if no climb runs.
     climb_begun: Option<Duration>,
     /// When the next provisional page is due.
     report_due: Duration,
@@ -111,7 +116,8 @@ impl Climbs {
         !self.are_rounds_over && !self.rounds.has_finished(TRIALS_MIN)
     }
 
-    /// The next climb of the benchmark with this index; `None` if it lacks no trial at any rate.
+    /// Returns the next climb of the benchmark with this index. Returns `None` if it has enough trials at every rate,
+    /// or its curve was ended early.
     fn next_climb(&mut self, benchmarks: &[Benchmark], record: &Run, index: usize) -> Option<Step> {
         let Benchmark { request, profile, .. } = &benchmarks[index];
         if self.climbers[index].has_ended {
@@ -129,10 +135,12 @@ impl Climbs {
         if is_yardstick(subject, record) {
             rates_per_s.retain(|per_s| yardstick_needs_rate(&own, *per_s));
         }
+        // After many climbs, add no new rates and only complete those begun, or a noisy machine would never finish.
         if profile.shards == 1 && self.climbers[index].climbs >= SEARCHING_CLIMBS_MAX {
             rates_per_s.retain(|per_s| own.at(*per_s).is_some_and(|point| point.trials < TRIALS_MIN));
         }
-        // Shards cannot agree to end a climb early.
+        // A climb ends once the subject is far behind. Several shards cannot agree on that, so they get one rate a
+        // climb.
         if profile.shards > 1 {
             rates_per_s.truncate(1);
         }
@@ -143,7 +151,8 @@ impl Climbs {
         Some(self.order_climb(index, self.task.climb(profile, &rates_per_s)))
     }
 
-    /// The next check of the benchmark with this index; `None` if a rate has lasted, or there is none to try.
+    /// Returns the next check (a longer trial at one rate) of the benchmark with this index. Returns `None` if a rate
+    /// has lasted, or there is none to try.
     fn next_check(&mut self, benchmarks: &[Benchmark], record: &Run, index: usize) -> Option<Step> {
         let Benchmark { request, profile, .. } = &benchmarks[index];
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
@@ -168,7 +177,8 @@ impl Climbs {
         }))
     }
 
-    /// The next step of the rounds. A benchmark's first trial comes after its warm-up.
+    /// Returns the next step of the ordinary rounds, or `None` if they are over. Before a benchmark's first trial, it
+    /// returns the benchmark's warm-up and queues the trial.
     fn next_of_rounds(
         &mut self,
         benchmarks: &[Benchmark],
@@ -179,12 +189,14 @@ impl Climbs {
         if self.are_rounds_over || has_enough_rounds {
             return None;
         }
+        // The time spent in climbs is not charged to the budget of the rounds.
         let Some(step) = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.climbed)) else {
             self.are_rounds_over = true;
             return None;
         };
         if let Step::Try(turn) = &step {
             let index = turn.benchmark;
+            // A climb of the same benchmark follows this trial.
             self.due = Some(index);
             if !self.climbers[index].is_warm {
                 self.climbers[index].is_warm = true;
@@ -195,8 +207,9 @@ impl Climbs {
         Some(step)
     }
 
-    /// The first of these that is left: the climb after a round's trial, the early rounds, further climbs in turns, the
-    /// checks, and the later rounds.
+    /// Chooses the next step, in this order of priority: the climb that follows a round's trial, the first three
+    /// rounds, further climbs with the benchmarks taking turns, the checks, and the later rounds. Returns `None` if
+    /// nothing is left.
     fn choose_step(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         let record = records.first()?;
         if let Some(index) = self.due.take()
@@ -224,7 +237,8 @@ impl Climbs {
         self.next_of_rounds(benchmarks, records, elapsed)
     }
 
-    /// Notes a climb or a check in its subject's record, and returns the line for the user.
+    /// Adds a climb or a check to its subject's record, and ends the subject's curve if further climbs would be
+    /// useless. Returns the line for the user.
     fn record_climb(
         &mut self,
         benchmark: &Benchmark,
@@ -233,18 +247,21 @@ impl Climbs {
         subject: &mut Subject,
     ) -> String {
         let climber = &mut self.climbers[turn.benchmark];
+        // A subject's first climb gives the user something new to see, so it gets a provisional page.
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
         let mut steps = measured_steps(benchmark, &turn.profile, trial);
         let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
         if is_overload {
+            // Requests that fail in a deliberate overload are not held against the subject, only those at kept rates.
             subject.count_overloaded_climb(trial, kept_phases(&turn.profile, trial, &steps));
         } else {
             subject.count_trial(Stage::Curve, false, trial);
         }
         subject.curve.add_errors(&trial.rejections);
 
+        // `end` stops the subject's climbs at once, and `fail` does so the second time. Cleared steps give no points.
         if let Some(cause) = &trial.cut_short {
             climber.end(subject, cause.clone());
         } else if !trial.delivery.violations.is_empty() {
@@ -269,8 +286,9 @@ impl Climbs {
             let length = Span(Duration::from_secs_f64(check.length_s.round()));
             return format!("{} for {length}", describe_steps(&steps));
         }
-        // Kafka is slower in its first climb than in later ones, whatever the warm-up has sent. So
-        // that climb only shows the second where to go. With several shards, a climb is a single step.
+        // Kafka is slower in its first climb than in later ones, whatever the warm-up has sent. So a server's first
+        // climb only shows which rates to try, and the second climb replaces its steps. That does not work with several
+        // shards, where each climb has a single rate.
         let is_second = climber.climbs == 2 && !climber.has_ended && !steps.is_empty();
         if is_second && !subject.is_embedded() && turn.profile.shards == 1 {
             subject.curve.steps.clear();
@@ -281,7 +299,8 @@ impl Climbs {
 }
 
 impl Climber {
-    /// Counts a trial without a result. After too many, the subject's curve ends with this `cause`.
+    /// Counts a trial without a usable result. After `FAILURES_MAX` of them, the subject's curve ends with this
+    /// `cause`.
     fn fail(&mut self, subject: &mut Subject, cause: String) {
         self.failures += 1;
         if self.failures >= FAILURES_MAX {
@@ -307,6 +326,7 @@ impl Schedule for Climbs {
         true
     }
 
+    /// Returns a provisional report if one is due after a climb, else a queued step, else a newly chosen one.
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         // If the last step was a climb, it has just ended.
         if let Some(begun) = self.climb_begun.take() {
@@ -329,6 +349,7 @@ impl Schedule for Climbs {
         Some(step)
     }
 
+    /// Records a climb in the subject's curve only. A trial of a round counts for the subject's figures as usual.
     fn tell(
         &mut self,
         benchmark: &Benchmark,
@@ -355,7 +376,7 @@ impl Schedule for Climbs {
         let is_whole = matches!(result, TrialResult::Whole(_));
         let is_verified = trial.is_ok_and(|trial| trial.outcome().cause().is_none());
         if !(is_whole && is_verified) {
-            // The run reports that already, and climbs would fare no better.
+            // The run reports the unsound round already. Count it against the curve, since climbs would fare no better.
             self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
         }
         (Keep::Always, None)
@@ -371,7 +392,8 @@ fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
 }
 
-/// Nobody is ranked against a yardstick, so it needs no fine rates below its end, and no trials in place of disturbed ones.
+/// Whether a yardstick with the curve `own` needs a trial at the rate `per_s`. Nobody is ranked against a yardstick, so
+/// it needs no fine rates below its end, and no trials in place of disturbed ones.
 fn yardstick_needs_rate(own: &Curve, per_s: f64) -> bool {
     let is_coarse = coarse_up_to(per_s) == per_s;
     let is_near_end = own.last_kept().is_some_and(|kept| per_s >= kept.offered_per_s);
@@ -379,8 +401,8 @@ fn yardstick_needs_rate(own: &Curve, per_s: f64) -> bool {
     (is_coarse || is_near_end) && lacks_trials
 }
 
-/// The rate of a subject's next check: first the highest that it kept up with, and a lower one after each check that
-/// failed. `None` if it needs no further check.
+/// Returns the rate of a subject's next check: first the highest rate that it kept up with, and a lower one after each
+/// check that failed. Returns `None` if it needs no further check.
 fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     let Some(last) = record.checks.last() else {
         return Curve::reported(record).last_kept().map(|point| point.offered_per_s);
@@ -388,19 +410,21 @@ fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     if last.kept_up || record.checks.len() >= CHECKS_MAX {
         return None;
     }
-    // Other work on the machine must not cost a subject a step. On one that is never calm, a second try is enough.
+    // Repeat the first disturbed check, since other work on the machine must not lower a subject's result. Repeat no
+    // more, since the machine may never be calm.
     if last.disturbed && record.checks.iter().filter(|check| check.disturbed).count() == 1 {
         return Some(last.offered_per_s);
     }
-    // Just below the last rate is the next lower one of the ladder.
+    // The result is rounded down to the ladder, so 0.99 gives the next lower rate. Later checks halve the rate.
     let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
-    // It seldom keeps more than it delivered while it was behind. But an overload can make a server far slower.
+    // A subject seldom sustains more than it delivered while it was behind, so go down to that rate. But an overload
+    // can make a server far slower than it is, so limit that jump.
     let likely_per_s = last.delivered_per_s.max(CHECK_SHARE_MIN * last.offered_per_s);
     let most_per_s = likely_per_s.min(share * last.offered_per_s);
     ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
 }
 
-/// The phases of a climb up to the last step that the subject kept up with.
+/// Returns the phases of a climb up to the last step that the subject kept up with, or none if there is no such step.
 fn kept_phases<'t>(profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &'t [Phase] {
     let Some(kept) = steps.iter().rfind(|step| step.kept_up) else { return &[] };
     let planned_steps = steps_of(profile);
@@ -412,9 +436,9 @@ fn kept_phases<'t>(profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &
     &[]
 }
 
-/// The first rate of a climb, if the subject kept up with it before and has now failed every request.
-///
-/// No overload explains that, and further climbs would only spoil the points that it has.
+/// Detects a subject that has stopped working: every request of this climb failed, though the subject kept up with the
+/// climb's first rate before. Returns that rate, or `None` if the subject is not dead. No overload explains such a
+/// failure, and further climbs would only spoil the points that the curve has.
 fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> {
     let per_s = steps.first()?.offered_per_s;
     let mut measured = trial.phases.iter().filter(|phase| phase.measured);
@@ -423,8 +447,9 @@ fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> 
     if is_dead && was_kept { Some(per_s) } else { None }
 }
 
-/// The rates of the ladder at which the curve `own` needs another trial, rising. It must be comparable with each of
-/// `curves` around the rate where that one ends.
+/// Returns the rates of the ladder at which the curve `own` needs another trial, in rising order. It needs the coarse
+/// rates, and the fine rates around the end of each of `curves`, so that the subjects can be compared there. The rates
+/// begin at `first_per_s`, or lower if a curve ends near or below that.
 fn rates_without_enough_trials(own: &Curve, curves: &[Curve], first_per_s: f64) -> Vec<f64> {
     let mut lowest_per_s = first_per_s;
     let mut fine_ranges = Vec::new();
@@ -456,6 +481,7 @@ fn rates_without_enough_trials(own: &Curve, curves: &[Curve], first_per_s: f64) 
     rates_per_s
 }
 
+/// Whether a rate has too few trials, or too few calm ones. A rate at which the subject is surely behind needs no more.
 fn needs_another_trial(point: &CurvePoint) -> bool {
     if point.is_surely_behind() {
         return false;
@@ -465,8 +491,9 @@ fn needs_another_trial(point: &CurvePoint) -> bool {
     point.trials < TRIALS_MIN || (point.calm_trials < TRIALS_MIN && disturbed_trials <= DISTURBED_MAX)
 }
 
-/// The planned steps of a climb that ran to their end.
+/// Returns the result of each planned step of a climb that ran to its end.
 fn measured_steps(benchmark: &Benchmark, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
+    // The last phase of a trial that was cut short is incomplete.
     let whole_phases = match trial.phases.split_last() {
         Some((_, earlier)) if trial.cut_short.is_some() => earlier,
         _ => &trial.phases[..],
@@ -482,8 +509,9 @@ fn measured_steps(benchmark: &Benchmark, profile: &Profile, trial: &Trial) -> Ve
     steps
 }
 
-/// The phase with this index as a step of a curve, which says whether the subject kept up. The step has the planned rate
-/// `offered_per_s`, since random arrivals miss that a little.
+/// Converts the trial's phase with this index into a step of a curve, which says whether the subject kept up. The step
+/// gets the planned rate `offered_per_s`, since random arrivals miss that rate a little. Returns `None` if the phase
+/// gives no step.
 pub(super) fn phase_as_step(
     benchmark: &Benchmark,
     profile: &Profile,
@@ -495,6 +523,7 @@ pub(super) fn phase_as_step(
     let groups = if is_consumed { Some(profile.workload.groups.into()) } else { None };
     let mut step = rate_step(trial, trial.phases.get(index)?, groups)?;
     step.offered_per_s = offered_per_s;
+    // Near the most that the consumers' workers can finish, a backlog is their limit and not the subject's.
     let worker_limit_per_s = profile.worker_limit_per_s().unwrap_or(f64::INFINITY);
     if !step.kept_up && offered_per_s >= WORKERS_BUSY_SHARE * worker_limit_per_s {
         step.limited_by = Some(StepLimit::Workers);
@@ -502,7 +531,7 @@ pub(super) fn phase_as_step(
     Some(step)
 }
 
-/// What the steps of one trial showed, like `kept up with 1,000/s, 2,000/s; fell behind at 5,000/s`.
+/// Describes what the steps of one trial showed, like `kept up with 1,000/s, 2,000/s; fell behind at 5,000/s`.
 pub(super) fn describe_steps(steps: &[RateStep]) -> String {
     let mut parts = Vec::new();
     for (words, rates) in [

@@ -26,7 +26,7 @@ pub(crate) struct Ladder {
 }
 
 pub(crate) struct Holds {
-    /// Empty in a comparison, whose holds are measured and not judged.
+    /// The conditions that a hold must meet. Empty in a comparison, whose holds are measured and not judged.
     slo: Vec<Slo>,
     /// Whether the short trials had faults, which a hold has not.
     has_faults: bool,
@@ -64,12 +64,14 @@ impl Schedule for Holds {
             .retain(|held| benchmarks.iter().any(|benchmark| benchmark.request.name == held.ladder.subject));
     }
 
+    /// Returns a hold of the first subject that has a rate left to try, at the highest such rate.
     fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], _: Duration) -> Option<Step> {
         let index = self.subjects.iter().position(|held| !held.ladder.rates_per_s.is_empty())?;
         let ladder = &self.subjects[index].ladder;
         let rate_per_s = ladder.rates_per_s[0];
         let mut profile = hold_profile(&benchmarks[index].profile, &self.phase, rate_per_s, ladder.length);
-        // The benchmark has the load of the longest hold, whose deadline is long enough.
+        // The benchmark's profile is that of the longest hold, so its time for draining the queue is enough for any
+        // hold.
         profile.drain_deadline = benchmarks[index].profile.drain_deadline;
         Some(Step::Try(Box::new(Turn {
             benchmark: index,
@@ -80,6 +82,8 @@ impl Schedule for Holds {
         })))
     }
 
+    /// Judges a hold and records it. If the subject did not sustain the rate, it keeps its lower rates for another
+    /// hold. The figures of each hold replace those of the subject's earlier ones.
     fn tell(
         &mut self,
         benchmark: &Benchmark,
@@ -103,6 +107,8 @@ impl Schedule for Holds {
         let mut hold = unjudged_hold(rate_per_s, &turn.profile, trial, is_interrupted);
         let is_whole = hold.verdict != Some(Verdict::CutShort);
 
+        // The hold of a curve only has to keep up with its rate (first branch). A hold with conditions is judged by
+        // those (second branch). Any other hold is only measured.
         let mut line_for_user = None;
         let mut is_overload = false;
         if self.checks_curve
@@ -120,10 +126,12 @@ impl Schedule for Holds {
             line_for_user = Some(curve::describe_steps(&[step]));
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
             let mut slo = self.slo.clone();
+            // A hold has no faults or pauses, so conditions such as a recovery time cannot be measured in it.
             slo.retain(|condition| !condition.metric().needs_event(self.has_faults));
             let per_s = hold.rate_per_s.unwrap_or_default();
             let JudgedProbe { assessment, probe, line } =
                 probe::judge(&slo, benchmark, &turn.profile, per_s, ProbeKind::Confirmation, trial, record);
+            // A miss is an expected overload only while a lower rate is left. At the lowest rate it counts in full.
             is_overload = assessment.verdict != Verdict::Met && !lower_rates.is_empty();
             if is_overload && probe.violations.is_empty() && !is_interrupted {
                 held.ladder.rates_per_s = lower_rates;
@@ -138,7 +146,8 @@ impl Schedule for Holds {
         let subject = &mut record.subjects[turn.benchmark];
         subject.count_trial(Stage::Holds, is_overload, trial);
         subject.stages.holds.push(hold);
-        // The subject's result rests on its last hold. One that fell behind its curve is expected to leave doubts.
+        // The subject's result rests on its last hold, so record if that hold's delivery could not be verified. This is
+        // expected, and not recorded, if the hold fell behind the rate of its curve.
         let is_last = held.ladder.rates_per_s.is_empty();
         let fell_behind_curve = self.checks_curve && is_overload;
         if is_last
@@ -151,6 +160,8 @@ impl Schedule for Holds {
         (Keep::InPlaceOfCandidates, line_for_user)
     }
 
+    /// Records the holds that never ran and, if the holds were judged by conditions, the rate that lasted for each
+    /// subject.
     fn end(&self, record: &mut Run) {
         let mut capacities = Vec::new();
         let mut rates_per_s = Vec::new();
@@ -171,8 +182,8 @@ impl Schedule for Holds {
                 probes: probes.clone(),
             });
         }
-        // Judged holds are recorded as a search. Subjects that were held at their own rates are then not ranked as if
-        // they had one load.
+        // Judged holds are recorded as a capacity search. Otherwise the report would rank subjects that were held at
+        // different rates as if they had the same load.
         rates_per_s.sort_by(f64::total_cmp);
         record.capacity = match (rates_per_s.first(), rates_per_s.last()) {
             (Some(&lowest), Some(&highest)) => Some(CapacitySearch {
@@ -196,7 +207,7 @@ fn failed_hold(rate_per_s: Option<f64>) -> HoldResult {
     }
 }
 
-/// The rate and the length of a hold. It has a verdict only if it was cut short.
+/// Returns a hold's result with its rate and its length. The result has a verdict only if the hold was cut short.
 fn unjudged_hold(
     rate_per_s: Option<f64>,
     profile: &Profile,
@@ -207,7 +218,7 @@ fn unjudged_hold(
     let is_cut_short = trial.cut_short.is_some() || is_interrupted;
     if is_cut_short {
         hold.verdict = Some(Verdict::CutShort);
-        // A trial that ended before its first phase has no place for the cause.
+        // A trial that was interrupted before its first phase carries no cause.
         hold.reasons = vec![trial.cut_short.clone().unwrap_or_else(|| INTERRUPTED.to_owned())];
     }
     if let Some(measured) = trial.phases.iter().rfind(|phase| phase.measured)
@@ -220,7 +231,8 @@ fn unjudged_hold(
     hold
 }
 
-/// The rate that lasted through its hold, and why it is no higher. `holds` are those of one subject, in their order.
+/// Returns the rate that lasted through its hold (`None` if no rate did), and what kept it from being higher. `holds`
+/// are those of one subject, in the order in which they ran.
 pub(crate) fn lasted(holds: &[HoldResult]) -> (Option<f64>, CapacityLimit) {
     let highest_per_s = match holds.last() {
         Some(last) if last.verdict == Some(Verdict::Met) => last.rate_per_s,

@@ -17,7 +17,8 @@ pub(super) struct JudgedProbe {
     pub(super) line: String,
 }
 
-/// Judges the last phase of a trial as a run of that one trial would be judged.
+/// Judges whether the last phase of a trial at `rate_per_s` met the conditions `slo`, by the same rules as a run with
+/// only that trial.
 pub(super) fn judge(
     slo: &[Slo],
     benchmark: &Benchmark,
@@ -27,7 +28,7 @@ pub(super) fn judge(
     trial: &Trial,
     record: &Run,
 ) -> JudgedProbe {
-    // Such a trial has no fault or other event, so it cannot measure the conditions about one.
+    // A probe or a soak test has no faults or pauses, so drop the conditions that need one, such as a recovery time.
     let slo: Vec<Slo> = slo.iter().filter(|it| !it.metric().needs_event(false)).cloned().collect();
     let phase_name = profile.phases.last().map(|phase| phase.name.clone()).unwrap_or_default();
     let phase = trial.phases.iter().find(|phase| phase.name == phase_name);
@@ -65,7 +66,7 @@ pub(super) fn judge(
     JudgedProbe { assessment, probe, line }
 }
 
-/// A record that has only the benchmark's subject, with only this trial.
+/// Builds a record that has only the benchmark's subject, with only this trial.
 fn run_of_one_trial(benchmark: &Benchmark, profile: &Profile, trial: &Trial, record: &Run) -> Run {
     let subject = record.subjects.iter().filter(|subject| subject.name == benchmark.request.name);
     Run {

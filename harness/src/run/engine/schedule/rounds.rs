@@ -1,5 +1,6 @@
-//! Rounds over all benchmarks: a fixed number or, with `auto`, until the main comparisons are decided and disturbed trials are
-//! made up for.
+//! Schedules rounds, each of which gives every benchmark (one subject at one point of a sweep) a trial. Their number is
+//! fixed or, with `auto`, they go on until the main comparisons are decided and each subject has enough *calm* trials:
+//! those that no other work on the machine disturbed.
 //!
 //! Each round visits every point, so a drift of the machine cannot pass for the effect of a key, and an interrupted sweep
 //! has whole lines.
@@ -34,9 +35,9 @@ use crate::run::testbed::benchmark::Benchmark;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
-/// Three trials below this length are too little time to meet a server's periodic work.
+/// A trial below this length is short: three of them may all miss a server's periodic work.
 const SHORT_TRIAL: Duration = Duration::from_secs(5);
-/// The calm trials that each subject gets if they are short.
+/// The number of calm trials that each subject gets if its trials are short.
 const SHORT_TRIALS_MIN: usize = 6;
 
 pub(crate) struct Rounds {
@@ -85,14 +86,15 @@ impl Rounds {
         }
     }
 
-    /// Whether the engine has been given all trials of so many rounds.
+    /// Whether all trials of the first `rounds` rounds have been handed to the engine.
     pub(super) fn has_finished(&self, rounds: usize) -> bool {
         let planned = self.planned_rounds as usize;
         // The steps that are left belong to the last planned round.
         if self.steps.is_empty() { planned >= rounds } else { planned > rounds }
     }
 
-    /// The indices of the benchmarks that get the next round; `None` if there is no further round.
+    /// Returns the indices of the benchmarks that get the next round, or `None` if there is no further round. For an
+    /// extra round of `auto`, it also queues a line that tells the user the reason.
     fn choose_benchmarks(
         &mut self,
         benchmarks: &[Benchmark],
@@ -106,11 +108,13 @@ impl Rounds {
             return Some((0..benchmarks.len()).collect());
         }
         let so_far = summarized(record);
+        // A gate (a pass/fail limit against a baseline) is open if more trials may still decide it.
         let open_gates = self.gates.open_results(&so_far);
         let mut round = wanted_round(&benchmarks.first()?.profile, &so_far, &open_gates)?;
 
-        // One unlucky subject would make the disturbed trials of all count. It gets every second round to itself,
-        // and what is left of the budget at the end.
+        // Disturbed trials are left out of the figures only if every subject has enough calm ones. So the unlucky
+        // subjects that alone lack calm trials get every second round to themselves, and the end of the budget if a
+        // full round does not fit.
         let mut unlucky = behind_in_calm_trials(&so_far);
         unlucky.retain(|index| round.benchmarks.contains(index));
         let is_their_turn = !self.is_catching_up || !self.fits_budget(round.benchmarks.len(), elapsed);
@@ -120,6 +124,7 @@ impl Rounds {
         }
 
         if !self.fits_budget(round.benchmarks.len(), elapsed) {
+            // Remember what is still undecided, for the warning in `end`.
             self.left_open = gate_names(&open_gates);
             self.left_open.extend(comparison_names(&undecided(&so_far)));
             return None;
@@ -129,7 +134,7 @@ impl Rounds {
         Some(round.benchmarks)
     }
 
-    /// Whether the budget has room for so many trials, if they take as long as those of the latest round.
+    /// Whether the time budget has room for `trials` more trials, if they take as long as those of the latest round.
     fn fits_budget(&self, trials: usize, elapsed: Duration) -> bool {
         let latest_round = elapsed.saturating_sub(self.latest_round_began);
         let trial_ns = latest_round.as_nanos() / self.latest_round_trials.max(1) as u128;
@@ -144,11 +149,12 @@ impl Rounds {
         if self.is_report_due() {
             self.steps.push_back(Step::Report(format!("it has the first {round} rounds")));
         }
+        // If benchmarks run one at a time, each is a batch of its own, and their positions count on across the batches.
         let in_earlier_batches = self.benchmarks_begun - benchmarks.len();
         let extent = self.extent(benchmarks.len());
         let mut chosen_by_point: Vec<&[usize]> =
             chosen.chunk_by(|a, b| benchmarks[*a].point == benchmarks[*b].point).collect();
-        // No point should always follow the same neighbour.
+        // Every second round visits the points backwards, so that no point always follows the same neighbour.
         if round % 2 == 1 {
             chosen_by_point.reverse();
         }
@@ -174,7 +180,8 @@ impl Rounds {
         self.planned_rounds += 1;
     }
 
-    /// A run with one point gets a provisional page after 3, 6, 12, … rounds.
+    /// Whether to draw a provisional page before the next round. A run with one point gets one after 3, 6, 12, …
+    /// rounds.
     fn is_report_due(&self) -> bool {
         let done = self.planned_rounds as usize;
         self.point_labels.len() == 1
@@ -182,7 +189,8 @@ impl Rounds {
             && (done / TRIALS_MIN).is_power_of_two()
     }
 
-    /// What the progress shows as the end of the rounds, if the present batch has so many benchmarks.
+    /// Returns what the progress display counts towards: the time budget, or the total of trials (0 if that is
+    /// unknown). `benchmarks` is the number of benchmarks in the present batch.
     fn extent(&self, benchmarks: usize) -> Extent {
         let Some(rounds) = self.fixed_rounds else { return Extent::Budget(self.budget.0) };
         let trials = rounds as usize * benchmarks;
@@ -198,6 +206,7 @@ impl Schedule for Rounds {
         self.benchmarks_begun += benchmarks.len();
     }
 
+    /// Returns the next step of the present round, and plans a new round when that one is used up.
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if self.steps.is_empty() {
             let chosen = self.choose_benchmarks(benchmarks, records.first()?, elapsed)?;
@@ -208,6 +217,7 @@ impl Schedule for Rounds {
         self.steps.pop_front()
     }
 
+    /// Adds a warning to the record if the budget ran out while comparisons were undecided.
     fn end(&self, record: &mut Run) {
         if self.left_open.is_empty() {
             return;
@@ -224,10 +234,12 @@ impl Schedule for Rounds {
     }
 }
 
-/// A round for the subjects that lack calm trials, or are part of an open gate or comparison; `None` if there are none.
+/// Returns a round for the subjects that lack calm trials, or are part of an undecided gate or comparison. Returns
+/// `None` if there is no such subject.
 fn wanted_round(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<WantedRound> {
     let is_short = profile.planned_duration() < SHORT_TRIAL;
     let calm_trials = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
+    // `auto` has a single point, so the index of a subject is also that of its benchmark.
     let mut benchmarks = short_of_calm_trials(so_far, calm_trials);
     for (index, subject) in so_far.subjects.iter().enumerate() {
         if open_gates.iter().any(|gate| gate.subject == subject.name) {
@@ -259,7 +271,7 @@ fn wanted_round(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> O
     Some(WantedRound { benchmarks, reason })
 }
 
-/// The reason for a round of the subjects with these indices.
+/// Words the reason for an extra round of the subjects with these indices, for the user.
 fn too_few_calm_trials(run: &Run, subjects: &[usize]) -> String {
     let names: Vec<&str> = subjects.iter().map(|index| run.subjects[*index].name.as_str()).collect();
     format!("too few undisturbed trials yet: {}", names.join(", "))

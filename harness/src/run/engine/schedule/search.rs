@@ -1,4 +1,7 @@
-//! The search for the highest rate of every subject, trial by trial, interleaved.
+//! Schedules the search for each subject's highest rate that meets the user's conditions. The subjects take turns.
+//!
+//! A *probe* is one trial at a chosen rate. It *holds* if it meets the conditions. The search raises the rate until a
+//! probe fails, closes in by bisection, and then *confirms* the best rate with further probes.
 
 use std::time::Duration;
 
@@ -33,7 +36,8 @@ struct SubjectSearch {
     name: String,
     search: Search,
     probes: Vec<Probe>,
-    /// The rate whose trials give the figures: the one being confirmed, or the highest that held, or else the lowest.
+    /// The rate whose trials give the subject's figures: the one being confirmed, or the highest that held, or else the
+    /// lowest. `None` before the first judged probe.
     kept_per_s: Option<f64>,
     failures: u32,
 }
@@ -43,10 +47,12 @@ impl Searches {
         Self { task, above_per_s, subjects: Vec::new(), turns: 0, begun: Duration::ZERO }
     }
 
-    /// The next trial of the benchmark with this index; `None` if its search has ended.
+    /// Returns the next trial of the benchmark with this index, or `None` if its search has ended. `position` is the
+    /// trial's place in its round.
     fn next_probe(&self, benchmarks: &[Benchmark], index: usize, position: usize) -> Option<Turn> {
         let subject = &self.subjects[index];
-        // A subject that broke its guarantee has missed the objective, and so has no headroom.
+        // In a search for headroom (`above_per_s`), a subject that broke its guarantee has missed the objective, and so
+        // has no headroom to search for.
         let has_broken_guarantee = subject.probes.iter().any(|probe| !probe.violations.is_empty());
         if self.above_per_s.is_some() && has_broken_guarantee {
             return None;
@@ -55,7 +61,7 @@ impl Searches {
             return None;
         }
         let (rate_per_s, kind) = subject.search.next()?;
-        // A server keeps the memory that it took at a higher rate.
+        // A server keeps the memory that it took in an overload, which would make a lower rate miss a limit on memory.
         let limits_memory = self.task.slo.iter().any(|slo| slo.metric() == Metric::RssPeak);
         let follows_overload = subject.probes.last().is_some_and(|last| !last.holds);
         Some(Turn {
@@ -87,7 +93,9 @@ impl Schedule for Searches {
         }
     }
 
+    /// Returns the probe of the next subject whose search has not ended, or `None` if all have.
     fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], elapsed: Duration) -> Option<Step> {
+        // Most of the time is spent, so stop searching and use the rest to confirm the best rates so far.
         if elapsed >= self.begun + self.task.time_limit.mul_f64(SEARCHING_SHARE) {
             for subject in &mut self.subjects {
                 subject.search.skip_to_confirmation();
@@ -106,6 +114,7 @@ impl Schedule for Searches {
         None
     }
 
+    /// Judges a probe, moves its subject's search on, and writes the results so far into the record.
     fn tell(
         &mut self,
         benchmark: &Benchmark,
@@ -123,11 +132,13 @@ impl Schedule for Searches {
                     probe::judge(&self.task.slo, benchmark, &turn.profile, rate_per_s, kind, trial, record);
                 line_for_user = Some(line);
                 let recorded = &mut record.subjects[turn.benchmark];
+                // A probe that did not hold is counted as an overload, in which failed requests are expected.
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
                 let reason = trial.cut_short.clone().or_else(|| probe.reason.clone());
                 let keep = subject.add_probe(probe, assessment.verdict);
 
-                // Without a rate that held, the report must say whether the last trial missed or was only unclear.
+                // If no rate has held, the report must say whether the last probe missed or was only unclear. The
+                // verdicts after `Missed` are `NotJudged` and `CutShort`.
                 let is_unclear = assessment.verdict > model::Verdict::Missed;
                 let (highest_per_s, _) = subject.search.found();
                 recorded.stages.open_search = match reason {
@@ -150,11 +161,12 @@ impl Schedule for Searches {
                 if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }
             }
         };
-        // A killed run keeps what was found.
+        // `end` only writes the results so far. Do that after every probe, so that a killed run keeps what was found.
         self.end(record);
         (keep, line_for_user)
     }
 
+    /// Writes each subject's capacity so far into the record.
     fn end(&self, record: &mut Run) {
         if self.subjects.is_empty() {
             record.capacity = None;
@@ -172,7 +184,7 @@ impl Schedule for Searches {
 }
 
 impl SubjectSearch {
-    /// Moves the search on by a judged trial, and returns what to keep of that trial's figures.
+    /// Moves the search on by a judged probe, and returns whether that probe counts for the subject's figures.
     fn add_probe(&mut self, probe: Probe, verdict: model::Verdict) -> Keep {
         let keep = self.what_to_keep(&probe);
         if keep == Keep::InPlaceOfCandidates {
@@ -183,7 +195,7 @@ impl SubjectSearch {
         } else if verdict == model::Verdict::Missed && probe.load_verdict != LoadVerdict::GeneratorLimited {
             Verdict::Broke
         } else {
-            // The subject may well carry this rate.
+            // The load generator was the limit, or the probe was unclear. The subject may well carry this rate.
             Verdict::HarnessLimited
         };
         self.search.tell(for_search);
@@ -191,9 +203,11 @@ impl SubjectSearch {
         keep
     }
 
-    /// Whether a new trial gives the subject's figures, so that an interrupted search reports the highest rate that held.
+    /// Decides whether a new probe counts for the subject's figures, so that even an interrupted search reports those
+    /// of the highest rate that held. While no rate has held, the figures are those of the lowest rate tried.
     fn what_to_keep(&self, probe: &Probe) -> Keep {
         let rate_per_s = probe.offered_per_s;
+        // All confirmations of one rate count together, and the first of them replaces the earlier probes.
         if probe.kind == ProbeKind::Confirmation {
             let follows_confirmation =
                 self.probes.last().is_some_and(|last| last.kind == ProbeKind::Confirmation);

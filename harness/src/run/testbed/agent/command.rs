@@ -1,4 +1,6 @@
-//! An agent beside a whole command: it shows the runner the command's folder, and tells the command that its runner is there.
+//! An agent that follows a whole command, which runs on this machine for the *runner* (the user's queuebench). The
+//! agent shows the runner the command's folder, and renews the *lease* by which the command knows that its runner is
+//! there.
 
 use std::time::Duration;
 
@@ -9,17 +11,20 @@ use super::Agent;
 use crate::run::testbed::command_folder::CommandFolder;
 use crate::run::trial::remote::protocol::{Reply, Request};
 
-/// After this much silence the agent leaves the command to its successor. The runner starts that a little later.
+/// After this much silence from the runner the agent ends. The runner starts a new agent a little later.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
-/// The stream may break in our direction before the runner's last word has come.
+/// How long to wait for the runner's last word, which says that its process has ended. Writing to the runner may fail
+/// first.
 const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
 
 impl Agent {
-    /// Shows the command's folder to the runner until the stream ends. If the runner was killed, the command is told to stop,
-    /// unless that runner was only a guest of a command that another has started.
+    /// Shows the command's folder to the runner until the stream ends. If the runner was killed, the command is told to
+    /// stop. With `is_guest` the runner only watches a command that another runner started, and its end stops nothing.
     pub(super) async fn follow(&mut self, folder: &CommandFolder, is_guest: bool) -> anyhow::Result<()> {
         let served = self.show(folder).await;
         if !is_guest && folder.exists() {
+            // Only a runner whose process has ended leaves a last word. After a mere network failure the command goes
+            // on.
             let last_word = timeout(LAST_WORD_LIMIT, &mut self.runner.ended).await;
             if let Ok(Ok(())) = last_word {
                 folder.ask_to_stop("its runner was killed")?;
@@ -28,7 +33,7 @@ impl Agent {
         served
     }
 
-    /// Answers the runner's requests about the folder, until it falls silent or has the folder removed.
+    /// Answers the runner's requests about the folder, until the runner falls silent or has the folder removed.
     async fn show(&mut self, folder: &CommandFolder) -> anyhow::Result<()> {
         folder.renew_lease()?;
         self.runner.send(Reply::Following(folder.0.clone()), Vec::new())?;

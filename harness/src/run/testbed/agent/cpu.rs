@@ -41,6 +41,7 @@ impl CpuWatch {
         }
     }
 
+    /// Returns the cores that the shard used in each window of `window_ns`, and its throttled seconds in each phase.
     pub(super) fn finish(mut self, window_ns: Nanos) -> CpuUse {
         self.sample();
         let cores = self.started.map(|started| self.sampler.finish().harness_cores(started, window_ns));

@@ -35,7 +35,8 @@ impl Packet {
         [&token[..], &self.sent.to_be_bytes(), &self.theirs.to_be_bytes()].concat()
     }
 
-    /// The next packet and its sender; `None` if what came is not a packet of this trial.
+    /// Waits for the next packet, and returns it with its sender. Returns `None` if it lacks this trial's token or is
+    /// malformed.
     fn receive(socket: &UdpSocket, token: &Token) -> io::Result<Option<(Self, SocketAddr)>> {
         // One more byte shows a packet that is too long.
         let mut bytes = [0; PACKET_BYTES + 1];
@@ -47,7 +48,7 @@ impl Packet {
     }
 }
 
-/// Answers pings on a thread, until the guard is dropped.
+/// Opens a UDP port, and answers pings there on a thread until the returned guard is dropped.
 pub(super) fn open_port(token: Token) -> io::Result<(Port, DropGuard)> {
     let socket = bind()?;
     let closing = CancellationToken::new();
@@ -67,8 +68,8 @@ pub(super) fn open_port(token: Token) -> io::Result<(Port, DropGuard)> {
     Ok((port, guard))
 }
 
-/// The peer's clock minus ours; `None` if it does not answer. The first ping goes to all of its addresses, and the later
-/// ones to the address that has answered.
+/// Measures the peer's clock minus ours; `None` if the peer does not answer. The first ping goes to all of its
+/// addresses, and the later ones to the address that has answered.
 pub(super) fn ping(port: &Port) -> Option<Offset> {
     let socket = bind().ok()?;
     let begun = Instant::now();
@@ -95,14 +96,16 @@ pub(super) fn ping(port: &Port) -> Option<Offset> {
             Err(_) => break,
         };
     }
+    // Each ping bounds the offset from both sides. The result is the range that all of them agree on.
     offsets.into_iter().reduce(Offset::narrowed)
 }
 
+/// Whether the error only means that no packet came in time.
 fn is_silence(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
 
-/// A free port for both families of addresses, or for IPv4 where the kernel has no other.
+/// Binds a free port for both IPv6 and IPv4, or only for IPv4 if the kernel has no IPv6.
 fn bind() -> io::Result<UdpSocket> {
     let socket = bind_both_families().or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
     socket.set_read_timeout(Some(PATIENCE))?;
@@ -118,7 +121,8 @@ fn bind_both_families() -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
-/// Where to ping a peer. An address that both machines have, like that of Docker's bridge, would not lead to it.
+/// Returns the addresses at which to ping a peer. An address that both machines have, like that of Docker's bridge,
+/// would not lead to the peer. If no other is left, the peer is taken to be on this machine.
 fn ways_to(theirs: &[IpAddr], ours: &[IpAddr]) -> Vec<IpAddr> {
     let only_theirs = theirs.iter().copied().filter(|address| !ours.contains(address));
     let ways = Vec::from_iter(only_theirs.take(ADDRESSES_MAX));
@@ -129,7 +133,7 @@ fn own_addresses() -> Vec<IpAddr> {
     reachable(queuebench_os::network::addresses())
 }
 
-/// Those that another machine may reach.
+/// Keeps the addresses that another machine may reach.
 fn reachable(mut addresses: Vec<IpAddr>) -> Vec<IpAddr> {
     addresses.retain(|address| match address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),

@@ -56,18 +56,19 @@ impl Runner {
         Ok(Self { requests, ended, replies, written })
     }
 
-    /// Blocks while the stream is full, so it is not for the time of load.
+    /// Queues a reply for the runner. It blocks while the queue is full, so use `try_send` while a load runs.
     pub(super) fn send(&self, reply: Reply, body: Vec<u8>) -> anyhow::Result<()> {
         self.replies.send(Some((reply, body))).ok().context("the runner is gone")
     }
 
-    /// Whether the stream had room.
+    /// Queues a reply without blocking. Returns false if the queue is full or the stream has ended.
     pub(super) fn try_send(&self, reply: Reply) -> bool {
         self.replies.try_send(Some((reply, Vec::new()))).is_ok()
     }
 }
 
 impl Drop for Runner {
+    /// Ends the writing thread, and waits a short while for the queued replies to be written.
     fn drop(&mut self) {
         let _ = self.replies.try_send(None);
         let _ = self.written.recv_timeout(FLUSH_LIMIT);
@@ -87,8 +88,8 @@ fn write_replies(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<
     }
 }
 
-/// Reads standard input to its end. It answers questions about the clock itself, and passes all other requests on. Returns
-/// the decoder, which has what follows the last frame.
+/// Reads standard input to its end. It answers questions about the clock itself, through `pongs`, and passes all other
+/// requests to `incoming`. Returns the decoder, which holds any bytes that followed the last frame.
 fn read_requests(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<Decoder> {
     let mut input = io::stdin().lock();
     let mut decoder = Decoder::default();
@@ -110,8 +111,8 @@ fn read_requests(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>
     }
 }
 
-/// Answers a question about the clock, which the runner has `sent` at that time. `open_port` keeps the port for the
-/// pings of other agents open.
+/// Answers a question about the clock. `sent` is the runner's time of asking, which the reply repeats. `open_port`
+/// holds the guard that keeps the UDP port open for the pings of other agents.
 fn answer(
     sent: Nanos,
     question: Question,
@@ -127,7 +128,7 @@ fn answer(
             *open_port = guard;
             reply(port.map_or(Answer::NoPort, Answer::Opened));
         }
-        // Orders must not wait for a peer that is silent. The thread has a time limit, and the runner waits for it.
+        // Ping on another thread, so that the runner's orders do not wait for a silent peer. The ping has a time limit.
         Question::PingPeer(port) => {
             std::thread::Builder::new()
                 .spawn(move || reply(peers::ping(&port).map_or(Answer::NoPort, Answer::Peer)))?;

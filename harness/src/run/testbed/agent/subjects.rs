@@ -20,7 +20,8 @@ use crate::run::trial::remote::protocol::{Probed, Target};
 pub(super) struct Subjects(HashMap<String, Vec<Running>>);
 
 impl Subjects {
-    /// Reaches a subject's servers, and examines them as external ones.
+    /// Connects to a subject's servers, and reports their version and whether they may get the load. They are examined
+    /// with the care due to servers of somebody else.
     pub(super) async fn probe(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Probed> {
         let config = self.configure(target, profile).await?;
         let versions: Vec<_> = self.0[&target.request.name].iter().map(Running::version).collect();
@@ -42,7 +43,7 @@ impl Subjects {
         discard_queues(&self.configure(target, profile).await?, profile, trial_id, &target.queue).await
     }
 
-    /// The settings of the subject's client. The first call for a subject connects to its servers.
+    /// Returns the settings of the subject's client. The first call for a subject connects to its servers.
     pub(super) async fn configure(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Value> {
         let name = &target.request.name;
         if !self.0.contains_key(name) {
@@ -59,7 +60,8 @@ pub(super) async fn examine(at: &str) -> anyhow::Result<Vec<(String, String)>> {
     rows::of_server(server, &external).await
 }
 
-/// Connects to each of a subject's servers: at its own address, at the runner's `--at`, or at that of this environment.
+/// Connects to each of a subject's servers. The address is the subject's own, else the runner's `--at`, else the one in
+/// this machine's environment. Fails if there is none.
 async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec<Running>> {
     let mut servers = Vec::new();
     for Part { server, deployment, request, .. } in request.parts() {
@@ -79,6 +81,7 @@ async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec
             needs,
             ..StartOptions::default()
         };
+        // With an external address, `start` only connects.
         servers.push(start(server, options).await?);
     }
     Ok(servers)

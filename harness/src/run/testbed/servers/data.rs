@@ -22,7 +22,7 @@ impl Servers {
         request.backend == Backend::Cluster || request.parts().iter().any(is_ours)
     }
 
-    /// Why this machine has no room for a load of `request`.
+    /// Returns why this machine has no room for a load of `request`, or `None` if it has room.
     pub(in crate::run::testbed) fn shortage(&self, request: &SubjectRequest) -> Option<Shortage> {
         self.reserves.shortage(self.keeps_data(request))
     }
@@ -40,8 +40,8 @@ impl Servers {
         Some(self.data_folder())
     }
 
-    /// The disk under the subject's data. If it `may_wait`, it measures anew how much the disk writes when idle, so call it
-    /// while no load runs.
+    /// Returns the disk under the subject's data, or `None` if there is no such plain disk here. With `may_wait`, it
+    /// takes about a second to measure anew how much the disk writes when idle, so call it while no load runs.
     pub(crate) async fn data_device(&self, request: &SubjectRequest, may_wait: bool) -> Option<Device> {
         let folder = self.plain_data_folder(request)?;
         let mut device = self.device.lock().take().or_else(|| Device::under(&folder))?;

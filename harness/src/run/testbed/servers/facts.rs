@@ -49,7 +49,8 @@ impl Facts {
         self.data = measuring.await.ok();
     }
 
-    /// Writes the facts into a record. A second call adds nothing twice. `run_log` has the reason for every skipped subject.
+    /// Writes the facts and their warnings into a record. Calling it again adds no duplicates. `run_log` is the path of
+    /// the run's log, which has the reason for every skipped subject.
     pub(super) fn annotate(&self, run: &mut Run, run_log: &Path) {
         self.describe_data(run);
         let mut warnings = Vec::new();
@@ -76,7 +77,8 @@ impl Facts {
         }
     }
 
-    /// Says where to read why a subject was skipped, if its server failed or the user's `command` names it.
+    /// Returns a warning that names the log with the reason why a subject was skipped. Returns `None` if no server of
+    /// the subject failed and the user's `command` line does not name the subject either.
     fn pointer_to_log(&self, subject: &str, command: &str, run_log: &Path) -> Option<Warning> {
         let is_named = command.split([' ', ',', '=', '\'']).any(|word| word.eq_ignore_ascii_case(subject));
         let log = match self.failed.get(subject) {
@@ -89,7 +91,8 @@ impl Facts {
         Some(Warning::new(WarningCode::Skipped, Some(subject), text))
     }
 
-    /// Records the file system under the servers' data, and takes back the durability that it cannot give.
+    /// Records the file system under the servers' data, and how long a flush takes there. It also lowers the recorded
+    /// durability of each subject whose flushes may not reach a disk.
     fn describe_data(&self, run: &mut Run) {
         // Without a server of ours, this machine's disk says nothing.
         run.environment.data_filesystem = None;
@@ -102,10 +105,11 @@ impl Facts {
                 subject.flush_time_us = Some((flush.as_secs_f64() * 1e7).round() / 10.0);
             }
             if is_in_memory {
+                // A flush to a file system in memory survives no power loss, so the record must not claim that.
                 subject.withdraw_flushing();
             }
-            // Outside Linux a broker's flush may not reach the disk. A run refuses to ask for `power-loss` there, but
-            // RabbitMQ claims it unasked.
+            // Outside Linux, where `require` below fails, a broker's flush may not reach the disk. A run refuses to ask
+            // for `power-loss` there, but RabbitMQ claims it unasked.
             let has_broker =
                 subject.backend.parse().is_ok_and(|it: Backend| !it.is_store() && it != Backend::Cluster);
             if has_broker
@@ -118,6 +122,7 @@ impl Facts {
         }
     }
 
+    /// Warns if the servers' data is on a file system in memory.
     fn data_in_memory(&self) -> Option<Warning> {
         let data = self.data.as_ref()?;
         let memory = data.storage.as_ref().filter(|storage| storage.is_memory)?;
@@ -164,15 +169,16 @@ pub(super) fn mark_shared_servers(run: &mut Run, users: &[&BTreeSet<String>]) {
     }
 }
 
-/// Where a file of the run's folder is once the run has ended, and the folder has its final name.
+/// Returns the path that a file in the run's folder will have once the run has ended and the folder has its final name.
 pub(super) fn final_path(path: &Path) -> PathBuf {
-    // A runner on another machine keeps the folder elsewhere, so its paths begin with the folder's name.
+    // If this process runs for a queuebench on another machine, the folder is copied there. The path then begins with
+    // the folder's name, since the directories above it differ.
     let folder_moves = RunnerFiles::of_process().is_some();
     let parts = path.iter().skip_while(|part| folder_moves && final_name(part).is_none());
     parts.map(|part| final_name(part).map_or(part, AsRef::as_ref)).collect()
 }
 
-/// `NAME`, if this is the folder of an unfinished run, `.NAME.partial`.
+/// Returns `NAME` if this component of a path is `.NAME.partial`, the folder of an unfinished run.
 fn final_name(part: &OsStr) -> Option<&str> {
     part.to_str()?.strip_prefix('.')?.strip_suffix(".partial")
 }

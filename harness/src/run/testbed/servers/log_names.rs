@@ -9,7 +9,7 @@ use queuebench_testcontainers::Server;
 
 use crate::run::experiment::Point;
 
-/// The name is also part of those of a folder and a container.
+/// The most characters of a swept value in a name, which must also fit into the names of a folder and a container.
 const VALUE_CHARS: usize = 40;
 
 #[derive(Default)]
@@ -27,6 +27,7 @@ struct Label {
 }
 
 impl LogNames {
+    /// Finds, for each subject of a sweep, the swept values that give it different servers at different points.
     pub(crate) fn of_sweep(axes: &[Axis], points: &[Point]) -> Self {
         let mut labels = Vec::new();
         for point in points {
@@ -49,7 +50,8 @@ impl LogNames {
         Self { labels, taken: RefCell::default() }
     }
 
-    /// A name that no other server of the run has had. A fresh server in place of an old one gets a number.
+    /// Returns a name that no other server of the run has had: one with the swept values that set this server apart, or
+    /// else the `usual` one. If that name is taken, as after a restart, it gets a number.
     pub(super) fn take(&self, usual: String, server: Server, request: &SubjectRequest) -> String {
         let deployment = Deployment::from_request(request);
         let label =
@@ -78,7 +80,7 @@ fn has_servers_of(point: &Point, subject: &SubjectRequest) -> bool {
         .any(|other| other.name == subject.name && Deployment::from_request(other) == deployment)
 }
 
-/// A swept key without the tables that it is in. A server's setting may have dots of its own.
+/// Returns a swept key without the names of the tables that it is in. A server's setting keeps any dots of its own.
 fn setting_of(key: &str) -> &str {
     let of_server = key.split_once(&format!("{}.", Deployment::SERVER_SETTINGS));
     of_server.or_else(|| key.rsplit_once('.')).map_or(key, |(_, setting)| setting)

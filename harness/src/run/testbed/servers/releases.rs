@@ -8,16 +8,19 @@ use super::{Entry, Failure, Servers};
 /// What getting the releases has shown.
 #[derive(Default)]
 pub(super) struct Releases {
-    /// One release of each of these had no image. All then run as child processes, so that only the release differs.
+    /// The kinds of server of which some release had no image. All releases of such a kind run as child processes, so
+    /// that only the release differs.
     pub(super) native: Vec<Server>,
     /// The servers whose `version` cannot be had.
     lacking: Vec<(Server, Deployment)>,
 }
 
 impl Servers {
-    /// Pulls or installs each release. Returns false at the first version that cannot be had.
+    /// Pulls or installs each version or fork that a subject names. Returns false after a stop signal, or at the first
+    /// version that cannot be obtained, which ends the run.
     pub(crate) async fn obtain_releases(&mut self, requests: &[SubjectRequest]) -> bool {
-        // The second pass installs those that had an image, if a later one had none.
+        // Go through the subjects twice. If a later release has no image, the second pass installs as programs the
+        // earlier releases of its kind, for which the first pass pulled an image.
         for part in requests.iter().chain(requests).flat_map(SubjectRequest::parts) {
             if !part.deployment.setup.names_release() || self.find(&part).is_some() {
                 continue;
@@ -57,7 +60,8 @@ impl Servers {
         }
     }
 
-    /// Whether the subject's `version` could not be had, or did not start.
+    /// Whether the subject names a `version` that could not be obtained or did not start. It is false after a stop
+    /// signal, which may have caused the failure.
     pub(crate) fn lacks_version(&self, request: &SubjectRequest) -> bool {
         !self.stop.is_cancelled() && request.parts().into_iter().any(|part| self.part_lacks_version(part))
     }
@@ -73,7 +77,8 @@ impl Servers {
         !has_limits || self.releases.lacking.contains(&(part.server, part.deployment))
     }
 
-    /// Refuses a started server that is too old for a built-in client. Users' own clients may need less.
+    /// Fails if a server that this run started is too old for the built-in client. A user's own client is not checked,
+    /// since it may work with older servers.
     pub(super) fn check_age(&self, request: &SubjectRequest) -> Result<(), String> {
         if !request.backend.traits().has_built_in_client {
             return Ok(());

@@ -1,4 +1,7 @@
 //! Gets the releases that a profile's upgrades lead to, before any server gets load, and tells what they change.
+//!
+//! An *upgrade* is a fault that restarts a server on another release during a trial. A *class* is a durability class:
+//! what an acknowledged message survives.
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::SubjectRequest;
@@ -21,8 +24,8 @@ struct Upgraded {
 }
 
 impl Servers {
-    /// Gets the later releases of all upgrades, to learn which have no image. A container cannot become a child process, so
-    /// the first release of such a server must start without an image too.
+    /// Fetches the later releases of all upgrades, to learn which have no container image. A container cannot be
+    /// upgraded to a child process, so such a server is made to start as a child process from its first release on.
     pub(crate) async fn choose_upgrade_via(&mut self, benchmarks: &[Benchmark]) {
         for Benchmark { request, profile, .. } in benchmarks {
             let timeline = &profile.faults;
@@ -62,6 +65,7 @@ impl Servers {
         obtained
     }
 
+    /// Pulls or installs each release to which the profile upgrades the subject's servers.
     async fn obtain_later_releases(&self, request: &SubjectRequest, profile: &Profile) -> Result<(), Skip> {
         let timeline = &profile.faults;
         for (child, set) in self.breakable_children(request) {
@@ -93,7 +97,8 @@ impl Servers {
         upgraded
     }
 
-    /// Warns of what the makers advise against, a weaker class, and the files that the upgrades leave untried.
+    /// Warns of upgrades that the server's makers advise against or that weaken its durability, and of kinds of files
+    /// that the server will not have written before the upgrade, which therefore stay untested.
     pub(crate) fn upgrade_warnings(&self, Benchmark { request, profile, .. }: &Benchmark) -> Vec<Warning> {
         let mut texts = Vec::new();
         for Upgraded { target, first, path } in self.upgraded(request, profile) {
@@ -108,8 +113,9 @@ impl Servers {
         texts.into_iter().map(|text| Warning::new(WarningCode::Subject, Some(&request.name), text)).collect()
     }
 
-    /// The weaker of the class that the client found at the start, and that of the releases after it. A composite's
-    /// class depends on all of its children, so it only gets the warning.
+    /// Returns the weaker of two durability classes: the one that the client `found` at the start, and that of the
+    /// releases which the upgrades lead to. A composite's class depends on all of its children, so it is left as it is,
+    /// and the composite only gets a warning.
     pub(crate) fn class_with_upgrades(
         &self,
         request: &SubjectRequest,
@@ -134,6 +140,7 @@ impl Servers {
         upgraded.iter().any(|it| it.target.child.is_none() && it.target.stops_flushing(&it.path))
     }
 
+    /// Whether a release that the subject's upgrade needs could not be obtained.
     pub(crate) fn lacks_upgrade(&self, request: &SubjectRequest) -> bool {
         self.without_upgrade.contains(&request.name)
     }

@@ -12,12 +12,12 @@ use crate::evidence;
 use crate::run::trial::shards::Finished;
 use crate::shard::ShardSpec;
 
-/// How much of a server's log the answer quotes.
+/// How many lines of a server's log the summary quotes.
 const QUOTED_LINES: usize = 3;
 const LINE_CHARS: usize = 160;
 
-/// Names the `servers` that ended by themselves: in the record, and as the cause of a trial that failed or is not
-/// verified.
+/// Adds to a trial's result those of the `servers` that ended by themselves, if any did. If the trial failed, the first
+/// such server is named in its error instead.
 pub(super) async fn note_ended_servers(
     finished: anyhow::Result<Finished>,
     servers: Vec<&Running>,
@@ -35,7 +35,7 @@ pub(super) async fn note_ended_servers(
     Ok(finished)
 }
 
-/// How a server ended as the record has it, with the last few lines of its log.
+/// Converts a server's ending into its form in the record, with the last few lines of the server's log.
 fn recorded(ending: Ending) -> EndedServer {
     let Ending { name, how, last_lines } = ending;
     let quoted = &last_lines[last_lines.len().saturating_sub(QUOTED_LINES)..];
@@ -46,9 +46,11 @@ fn printable(line: &str) -> String {
     line.chars().filter(|c| !c.is_control()).take(LINE_CHARS).collect()
 }
 
-/// Writes the evidence of a trial below `run`. A full disk must not cost the trial its result.
+/// Writes the evidence, a file about the messages that went wrong in a trial, into the folder `run`. A failure to write
+/// is only a warning: a full disk must not cost the trial its result.
 pub(super) fn keep_evidence(finished: &mut Finished, spec: &ShardSpec, shards: u16, run: &Path, name: &str) {
     let result = &mut finished.result;
+    // If any shard may receive any message, only the merged result shows which messages went wrong.
     if shards > 1 && !spec.profile.shards_follow_own_messages() {
         evidence::add_of_shards(result, || Plan::new(&spec.profile, spec.seed, Shard::WHOLE).ok());
     }

@@ -25,9 +25,9 @@ pub(super) struct Companions {
 }
 
 impl Companions {
-    /// Starts those that the subject needs, if any. Also returns the settings with which a shard then reaches the subject.
-    ///
-    /// `name` is that of the trial's queues. A worker program logs into `folder` below `logs`.
+    /// Starts the services or nodes that the subject needs, if any. Also returns the client settings with which a shard
+    /// then reaches the subject. `name` is the name of the trial's queues. A worker program logs into `folder` below
+    /// `logs`.
     pub(super) async fn start(
         testbed: &Testbed,
         request: &SubjectRequest,
@@ -46,6 +46,7 @@ impl Companions {
             ClientSettings::Pipeline { config: pipeline, strategy, witnesses } => {
                 let endpoints = servers.endpoints(request);
                 started.services = Some(Services::start(pipeline, *strategy, &endpoints, name, logs).await?);
+                // A witness is a control queue, which shows whether a restarted server has lost its data.
                 *witnesses = witness::queues(pipeline.queue, &endpoints, name);
                 config = client.to_json();
             }
@@ -82,11 +83,13 @@ impl Companions {
         pids
     }
 
+    /// Begins to poll the services for their number of tasks. Returns `None` if the subject has no services.
     pub(super) fn watch_tasks(&self) -> Option<TaskWatch> {
         self.services.as_ref().map(Services::watch_tasks)
     }
 
-    /// Stops them cleanly, also when the trial failed, and adds to its result what went wrong with them.
+    /// Stops the services and nodes cleanly, even if the trial failed, and adds their problems to the trial's result or
+    /// error.
     pub(super) async fn stop(self, mut finished: anyhow::Result<Finished>) -> anyhow::Result<Finished> {
         let mut problems = match self.services {
             Some(services) => services.stop().await,
