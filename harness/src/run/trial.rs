@@ -1,4 +1,7 @@
 //! One trial as the runner sees it: its shards, its faults, and what watches them meanwhile.
+//!
+//! The runner is the process that the user started. A shard is a process or thread that generates a share of the
+//! trial's load. The subject is the system under test.
 
 pub(crate) mod calibrate;
 pub(crate) mod extension;

@@ -1,5 +1,7 @@
-//! The harness's own cost, measured against the null subject in every run. A run that compares no speed takes a
-//! short measurement.
+//! Measures the harness's own cost in every run, against the null subject, which has no broker. A run that compares no
+//! speed takes a short measurement.
+//!
+//! The main figure is the lag: how long after its due time the harness sends a message.
 
 use std::path::Path;
 
@@ -49,7 +51,7 @@ pub(crate) enum Length {
 }
 
 impl Length {
-    /// The load of a calibration, paced like `load`.
+    /// Returns the profile of a calibration of this length, with the pacing settings of the run's profile `load`.
     fn profile(self, load: &Profile) -> anyhow::Result<Profile> {
         let mut profile = Profile::parse(PROFILE, "calibration")?;
         profile.pace_like(load);
@@ -61,7 +63,7 @@ impl Length {
         Ok(profile)
     }
 
-    /// Tells a reader of the record that its `calibration` is a short one.
+    /// Returns the warning for the record that its calibration is a short one; `None` for a full calibration.
     pub(crate) fn warning(self) -> Option<Warning> {
         if self == Self::Full {
             return None;
@@ -91,18 +93,20 @@ const BUSY_SHARE: f64 = 0.05;
 /// A hypervisor now and then stops all cores of a calm machine for 10 to 30 ms.
 const ATTEMPTS: usize = 3;
 
-/// Whether the lag shows other work on the machine, and not the harness.
+/// Whether the calibration's lag is so high that other work on the machine must have caused it. The pacing slack, by
+/// which `load` allows a message to be sent late, does not count.
 pub(crate) fn is_disturbed(calibration: Calibration, load: &Profile) -> bool {
     calibration.schedule_lag_p99_us > DISTURBED_LAG_US + load.pacing_slack().as_secs_f64() * 1e6
 }
 
-/// The calibration with the lower lag. Other work can only add to it.
+/// Returns the calibration with the lower lag, since other work on the machine can only add lag. Returns `None` only if
+/// both are `None`.
 pub(crate) fn least_disturbed(one: Option<Calibration>, other: Option<Calibration>) -> Option<Calibration> {
     one.into_iter().chain(other).min_by(|a, b| a.schedule_lag_p99_us.total_cmp(&b.schedule_lag_p99_us))
 }
 
-/// Measures the harness, and again if a stall of the machine has spoilt that. Returns the least disturbed result; `None` if
-/// the run is stopped before there is one.
+/// Measures the harness, and again if a stall of the machine has spoilt that. Returns the least disturbed result;
+/// `None` if the run is stopped before there is one.
 pub(crate) async fn calibrate(
     Request { load, length, folder }: Request<'_>,
     seed: u64,
@@ -131,7 +135,7 @@ pub(crate) async fn calibrate(
             break;
         }
         step.doubt(&format!("{figures}: {}", cause(machine)));
-        // A stall passes. Other processes would disturb the next attempt too.
+        // Only a stall is worth another attempt, because it passes. Other processes would disturb the next one too.
         let is_busy = machine.foreign_share.is_some_and(|share| share >= BUSY_SHARE);
         let may_pass = stalled_share(machine) >= STALLED_SHARE && !is_busy;
         if !may_pass || length == Length::Short {
@@ -146,7 +150,7 @@ fn stalled_share(machine: Disturbance) -> f64 {
     machine.hiccup_share.into_iter().chain(machine.stolen_share).fold(0.0, f64::max)
 }
 
-/// What the meter saw while the lag was high.
+/// Explains a high lag to the user by what disturbed the machine meanwhile. If nothing did, it says what lag is normal.
 fn cause(machine: Disturbance) -> String {
     let stalled = stalled_share(machine);
     match machine.foreign_share {
@@ -160,7 +164,8 @@ fn cause(machine: Disturbance) -> String {
     }
 }
 
-/// One trial of the null subject, with what disturbed its open phase.
+/// Runs one trial of the null subject. Returns the calibration, and how much the machine disturbed the trial's open
+/// phase. Returns `None` if the run was stopped before the trial had all its phases.
 async fn measure(
     profile: &Profile,
     folder: &Path,

@@ -12,7 +12,7 @@ use crate::run::experiment::time_limit;
 /// within these bounds.
 const CALM_MIN: Duration = Duration::from_secs(3);
 const CALM_MAX: Duration = Duration::from_secs(10);
-/// Any phase may end so much later than planned.
+/// A shorter extension is not recorded, since any phase may end this much later than planned.
 const NOTICEABLE_S: f64 = 1.0;
 
 #[derive(Clone, Copy)]
@@ -28,7 +28,8 @@ pub(crate) struct LoadExtension {
 }
 
 impl LoadExtension {
-    /// Extends the load that a trial's shards get, if its faults may outlast it.
+    /// Changes `profile` so that its load goes on until the runner orders its end. Returns `None`, and changes nothing,
+    /// if the profile has no rolling restart or upgrade, which are the faults that may outlast the load.
     pub(crate) fn add_to(profile: &mut Profile) -> Option<Self> {
         if !profile.has_rolling_fault() {
             return None;
@@ -39,7 +40,7 @@ impl LoadExtension {
         Some(Self { last_phase, phases: profile.phases.len(), calm, time_limit })
     }
 
-    /// Records how much longer than planned the load was, or that it ended too early.
+    /// Records how much longer than planned the load ran. Adds a warning if the load still ended before a fault did.
     pub(crate) fn describe(self, finished: &mut Finished) {
         let trial = &mut finished.result.trial;
         trial.extension_s = self.length_s(trial).filter(|length_s| *length_s >= NOTICEABLE_S);
@@ -53,7 +54,8 @@ impl LoadExtension {
         }
     }
 
-    /// By how much the last phase was longer than planned; `None` if the trial did not get to it.
+    /// Returns by how many seconds the last phase was longer than planned; `None` if the trial did not get to that
+    /// phase.
     fn length_s(self, trial: &Trial) -> Option<f64> {
         let last = trial.phases.get(self.phases.checked_sub(1)?)?;
         Some(last.end_s - last.start_s - self.last_phase.as_secs_f64())

@@ -12,7 +12,10 @@ use super::nodes::{Nodes, pause_after_poll};
 const RETURN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Kills node `victim`, called `name` in the record, and restarts it after `lasts`. `at_s` is the time of the kill on
-/// the trial's clock. Polls the other nodes until they agree or the node is restarted.
+/// the trial's clock.
+///
+/// Returns how long the other nodes took to detect the death and to agree on a cluster without the victim, and how long
+/// all took to agree after the restart. A time is `None` if that did not happen within its limit.
 pub(super) async fn kill_and_restart(
     nodes: &Nodes,
     victim: usize,
@@ -22,6 +25,8 @@ pub(super) async fn kill_and_restart(
     at_s: f64,
 ) -> Result<Failover, FaultError> {
     let others = nodes.others(victim);
+    // A view is the members and partitions that a node knows. Hooks are the nodes' callbacks for cluster events. Both
+    // are read before the kill, to compare with afterwards.
     let view_before = nodes.views(&others).await.into_iter().flatten().next().unwrap_or_default();
     let (delivered_before, missed_before) = nodes.hooks(&others).await;
     let died = Instant::now();

@@ -1,6 +1,7 @@
-//! Finds the open phases in which the harness took the CPU that the server needed.
+//! Finds the open phases in which the harness took the CPU that the server needed. An open phase sends at a fixed rate.
 //!
-//! A closed phase is meant to fill the machine. It has the harness as its limit only if one of our threads is.
+//! A closed phase sends as fast as the answers come, and is meant to fill the machine. The harness counts as its limit
+//! only if one of the harness's threads is fully busy, which is judged elsewhere.
 //!
 //! A full machine is not blamed on the harness in a trial with faults or jobs, or if the server has cores of its own.
 
@@ -8,10 +9,11 @@ use queuebench_model::{Bottleneck, Model, Phase};
 
 use crate::shard::ShardSpec;
 
-/// From this share of a full machine on, the server would have had half as much CPU again without us.
+/// If the harness takes this share of a full machine, the server would have had 50 % more CPU without it.
 const LARGE_SHARE: f64 = 1.0 / 3.0;
 
-/// Marks those phases as limited by the harness. The shards and the server must have shared their cores.
+/// Marks each open phase in which the harness took much of a full machine as limited by the harness. Call it only if
+/// the shards and the server shared their cores.
 pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
     // The CPU time of an embedded queue and of a user's handler is in our process, but is not ours. And what a fault
     // did must be reported, whatever else happened.
@@ -23,7 +25,8 @@ pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
     }
 }
 
-/// Blames the harness for an open phase in which the machine was full, if it took a large share of that machine.
+/// Makes the harness the bottleneck of an open phase that has none yet, if the run kept nearly all cores busy and the
+/// harness took a large share of them.
 fn judge_phase(phase: &mut Phase) {
     if phase.model == Model::Open
         && phase.bottleneck.is_none()

@@ -1,5 +1,5 @@
-//! Finds out whether a trial ran into a limit of the machine or of a server's settings. Neither must pass for a fault of
-//! the subject, nor one for the other.
+//! Finds out whether a trial ran into a limit of the machine or of a server's settings. Such a limit must not be taken
+//! for a defect of the subject, and a limit of the machine must not be taken for one of the server.
 
 use std::fmt;
 use std::fs::File;
@@ -50,7 +50,8 @@ impl fmt::Display for Limit {
     }
 }
 
-/// Watches a subject's servers from before a trial until after it. One that we did not start tells only by its errors.
+/// Watches a subject's servers from before a trial until after it. A server that we did not start has no log here, so
+/// only the errors that it gives its clients show its limits.
 pub(crate) struct LimitWatch<'a> {
     servers: Vec<Watched<'a>>,
     /// `None` if no server keeps data here, or if faults fill the disk on purpose.
@@ -67,7 +68,8 @@ struct Watched<'a> {
 }
 
 impl<'a> LimitWatch<'a> {
-    /// Notes how long the servers' logs are, so that only what they log from now on counts.
+    /// Notes how long the servers' logs are, so that only what they log from now on counts. `data` is the folder whose
+    /// disk is watched for running full; with `None`, no disk is.
     pub(crate) fn start(servers: impl Iterator<Item = &'a Running>, data: Option<PathBuf>) -> Self {
         let mut watched = Vec::new();
         for server in servers {
@@ -77,7 +79,7 @@ impl<'a> LimitWatch<'a> {
         Self { servers: watched, data }
     }
 
-    /// Also watches what the servers count and do not log.
+    /// Also notes the servers' counters of events that they do not log, such as evictions, to compare after the trial.
     pub(crate) async fn with_counters(mut self) -> Self {
         // A server without a log is not ours, and its counters also count what others do.
         for watched in self.servers.iter_mut().filter(|watched| watched.log.is_some()) {
@@ -86,7 +88,8 @@ impl<'a> LimitWatch<'a> {
         self
     }
 
-    /// Names a limit that was reached: in the record, and as the cause of a trial that failed or is not verified.
+    /// Adds any limit that was reached to the trial's outcome: to the record of a finished trial, or as the cause in
+    /// front of a failed trial's error.
     pub(crate) async fn explain(self, finished: anyhow::Result<Finished>) -> anyhow::Result<Finished> {
         match finished {
             Ok(mut finished) => {
@@ -97,6 +100,8 @@ impl<'a> LimitWatch<'a> {
         }
     }
 
+    /// Records the limits that the servers and the machine have reached, with the facts that the verdict on the trial
+    /// must take into account.
     async fn record_limits(&self, finished: &mut Finished) {
         let trial = &mut finished.result.trial;
         let evidence = LimitEvidence {
@@ -120,7 +125,8 @@ impl<'a> LimitWatch<'a> {
         }
     }
 
-    /// Puts the first limit that was reached in front of a trial's failure. One of the machine goes before one of a server.
+    /// Puts a limit that was reached in front of a trial's failure, as its cause. A limit of the machine is preferred
+    /// to one of a server. Returns the failure unchanged if it already names a limit, or if none was reached.
     async fn explain_failure(&self, failure: anyhow::Error) -> anyhow::Error {
         if failure.is::<Limit>() {
             return failure;
@@ -133,7 +139,7 @@ impl<'a> LimitWatch<'a> {
         if output.contains("Too many open files (os error") {
             return failure.context(Limit::OpenFiles);
         }
-        // A failed trial does not tell whether a fault came before.
+        // A failed trial has no record that tells whether a fault was injected, so one is assumed.
         let evidence = LimitEvidence { said: output, had_fault: true, ..LimitEvidence::default() };
         match self.limits_of_servers(&evidence).await.first() {
             Some(limit) => failure.context(format!("the server reached {} ({})", limit.what, limit.setting)),
@@ -141,8 +147,9 @@ impl<'a> LimitWatch<'a> {
         }
     }
 
-    /// Returns when a server logs that its disk is full. A user's quota does not show in the free bytes, and NATS and
-    /// RabbitMQ keep reserves of their own.
+    /// Returns when a server logs that its disk is full, and never if no data folder is watched. The logs tell more
+    /// than the disk's free bytes: a user's quota does not show in those, and NATS and RabbitMQ keep reserves of their
+    /// own.
     pub(crate) async fn until_disk_is_full(mut self) -> Limit {
         let Some(folder) = self.data else { return std::future::pending().await };
         loop {
@@ -152,12 +159,13 @@ impl<'a> LimitWatch<'a> {
                 if watched.logs_full_disk() {
                     return Limit::FullDisk(folder);
                 }
+                // The next turn reads only what is new.
                 watched.from = length;
             }
         }
     }
 
-    /// A full disk or a lack of open files, if the servers have met one.
+    /// Returns the limit of the machine that the servers have met, if any: a full disk or too many open files.
     fn limit_of_machine(&self) -> Option<Limit> {
         if let Some(folder) = &self.data
             && (self.servers.iter().any(Watched::logs_full_disk) || is_disk_full(folder))
@@ -170,8 +178,9 @@ impl<'a> LimitWatch<'a> {
         None
     }
 
-    /// The limits of their own settings that the servers have reached, each once, however many replicas did. `of_clients`
-    /// has what the servers answered to clients.
+    /// Returns the limits of their own settings that the servers have reached. Each is listed once, however many
+    /// replicas reached it. The evidence is each server's log and counters, and `of_clients`: what the servers told
+    /// their clients.
     async fn limits_of_servers(&self, of_clients: &LimitEvidence) -> Vec<ReachedLimit> {
         let mut reached: Vec<ReachedLimit> = Vec::new();
         for watched in &self.servers {
@@ -181,6 +190,7 @@ impl<'a> LimitWatch<'a> {
             for limit in watched.server.limits_in(&evidence) {
                 let is_known =
                     reached.iter().any(|known| known.what == limit.what && known.setting == limit.setting);
+                // A full disk is a limit of the machine, which `limit_of_machine` reports.
                 if !limit.is_full_disk && !is_known {
                     reached.push(limit);
                 }
@@ -196,7 +206,8 @@ impl Watched<'_> {
         self.log.and_then(|log| read_from(log, self.from, LOG_BYTES).ok()).unwrap_or_default()
     }
 
-    /// The lines that raised the alarms which stood when the trial began.
+    /// Returns the log lines that raised alarms which were still active when the trial began. A server logs an alarm
+    /// only once, so the trial's own part of the log would not show them.
     fn earlier_alarms(&self) -> Vec<String> {
         self.server.standing_alarms(&|| self.logged_earlier())
     }
@@ -230,13 +241,14 @@ impl Watched<'_> {
     }
 }
 
-/// The reasons of rejections and the most frequent error, a line each.
+/// Returns the reasons for which the trial's messages were rejected and its clients' most frequent error, a line each.
 fn errors_of(trial: &Trial) -> String {
     let mut lines: Vec<_> = trial.rejections.iter().map(|(reason, _)| reason.to_owned()).collect();
     lines.extend(trial.client_errors.clone().map(|(_, error)| error));
     lines.join("\n")
 }
 
+/// Whether the disk under `folder` has hardly any free bytes left; false if the system does not tell.
 fn is_disk_full(folder: &Path) -> bool {
     let Ok(disk) = rustix::fs::statvfs(folder) else { return false };
     // A file system without a size has no blocks at all.
@@ -253,11 +265,12 @@ fn length_of(log: &Path) -> u64 {
     log.metadata().map_or(0, |file| file.len())
 }
 
-/// At most `most` bytes of a log, from the offset `from` on.
+/// Reads at most `most` bytes of a log, from the offset `from` on.
 fn read_from(log: &Path, from: u64, most: u64) -> std::io::Result<String> {
     let mut file = File::open(log)?;
     let length = file.metadata()?.len();
-    // A long log loses its middle. What is new is then at its end.
+    // A log that has grown too long is cut in the middle, so `from` may lie past its end. The new lines are then its
+    // last ones.
     let start = if from > length { length.saturating_sub(LOG_BYTES) } else { from };
     file.seek(SeekFrom::Start(start))?;
     let mut bytes = Vec::new();

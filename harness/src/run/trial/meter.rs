@@ -1,7 +1,9 @@
-//! Measures the machine's disturbance during a trial, from signals other than the subject's results.
+//! Measures how much the machine disturbed a trial, from signals other than the subject's results.
 //!
-//! The run's own servers, kernel threads and the container engine are not foreign. Time under a CPU quota's throttling
-//! and time in a suspend count as hiccups, and any suspend disturbs its phase.
+//! There are three signals. Stolen time is CPU time that the hypervisor withheld. Foreign time is CPU time of processes
+//! outside the run; the run's own servers, kernel threads and the container engine are not foreign. Hiccups are times
+//! in which the machine stood still. Time under a CPU quota's throttling and time in a suspend count as hiccups, and
+//! any suspend disturbs its phase.
 
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -61,7 +63,8 @@ struct Readings {
 }
 
 impl Meter {
-    /// `servers` are the processes of the run's servers. If they are not known, no process can be called foreign.
+    /// Starts the thread that measures. `servers` are the processes of the run's servers. With `None` they are not
+    /// known, so foreign time is not measured. `window_ns` is the length of a window of the trial's time series.
     pub(crate) fn start(servers: Option<Vec<i32>>, window_ns: Nanos) -> std::io::Result<Self> {
         let cores = Cores::allowed()?;
         let knows_servers = servers.is_some();
@@ -89,6 +92,7 @@ impl Meter {
 fn list_missing(trial: &mut Trial, knows_servers: bool) {
     for phase in &trial.phases {
         let found = phase.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
+        // Foreign time cannot be measured if the servers' own processes are not known.
         let of_others = if knows_servers { Obstacle::System } else { Obstacle::Unseen };
         for (gauge, share, obstacle) in [
             (Gauge::OtherProcesses, found.foreign_share, of_others),
@@ -103,8 +107,8 @@ fn list_missing(trial: &mut Trial, knows_servers: bool) {
 }
 
 impl Readings {
-    /// Takes a sample every `interval_ns`, and a last one after `stop`. In between it sleeps in short steps, and those that
-    /// end late are the hiccups.
+    /// Takes a sample every `interval_ns`, and a last one after `stop`. In between it sleeps in short steps, and a step
+    /// that ends late counts as a hiccup.
     fn take(
         mut cores: Cores,
         servers: Option<Vec<i32>>,
@@ -132,6 +136,7 @@ impl Readings {
                 idle.sample(&mut cores, 0);
                 return Self { samples, idle, cores: cores.count() };
             }
+            // Where a sample is costly, samples are spaced out, so that the meter does not disturb the trial itself.
             let cost = thread_cpu().saturating_sub(cpu_before);
             let next = at + interval_ns.max(clock::nanos(cost * PAUSE_PER_COST));
             while clock::now() < next && !stop.is_cancelled() {
@@ -161,7 +166,7 @@ impl Readings {
             let whole = self.between(from, to);
             let throttled_share = self.share(from, to, |sample| sample.throttled_s);
             let suspended_share = self.share(from, to, |sample| Some(sample.suspended_s)).unwrap_or_default();
-            // What a fault did must be reported, whatever else happened.
+            // A trial with faults never counts as disturbed: what a fault did must be reported, whatever else happened.
             let is_disturbed =
                 trial.faults.is_empty() && (self.exceeds_limits(whole, phase.model) || suspended_share > 0.0);
             phase.disturbance = Some(Metered {
@@ -175,7 +180,8 @@ impl Readings {
         }
     }
 
-    /// The shares of all cores that were busy in a phase, and that the harness took.
+    /// Returns the share of all cores that was busy in a phase, and the share that the harness took. Returns `None` if
+    /// the idle time or the harness's CPU time is not known for the phase.
     fn core_use(&self, phase: &Phase, from: Nanos, to: Nanos) -> Option<CoreUse> {
         let idle_share = self.idle.share(from, to)?;
         let available_s = clock::seconds(to.saturating_sub(from).max(1)) * self.cores as f64;
@@ -183,7 +189,8 @@ impl Readings {
         Some(CoreUse { busy_share: rounded(1.0 - idle_share), harness_share: rounded(harness_share) })
     }
 
-    /// Whether a phase of this model counts as disturbed. A signal that was not measured exceeds nothing.
+    /// Whether any signal in `found` is above its limit for a phase of this load `model`. A signal that was not
+    /// measured exceeds nothing.
     fn exceeds_limits(&self, found: Disturbance, model: Model) -> bool {
         let [stolen_max, hiccup_max, foreign_max] = match model {
             Model::Open => [STOLEN_MAX, HICCUP_MAX, FOREIGN_MAX],
@@ -195,7 +202,7 @@ impl Readings {
             || found.foreign_share.is_some_and(|share| share > foreign_max)
     }
 
-    /// The disturbance between two times.
+    /// Returns the disturbance between two times, with each signal as a share of that time.
     fn between(&self, from: Nanos, to: Nanos) -> Disturbance {
         let paused = self
             .share(from, to, |it| Some(it.throttled_s.unwrap_or(0.0) + it.suspended_s))
@@ -204,18 +211,21 @@ impl Readings {
         Disturbance {
             stolen_share: self.share(from, to, |sample| sample.stolen_s),
             foreign_share: self.share(from, to, |sample| sample.foreign_s),
-            // A quota may delay the meter's own sleeps too, so a sum could count it twice.
+            // The larger of hiccups and pauses counts. A quota may delay the meter's own sleeps too, so a sum could
+            // count the same time twice.
             hiccup_share: hiccups.into_iter().chain(paused).reduce(f64::max),
         }
     }
 
-    /// The share of the time between `from` and `to` by which a running total of seconds grew.
+    /// Returns the growth of a running total of seconds between `from` and `to`, as a share of that time. Returns
+    /// `None` if the samples lack that total.
     fn share(&self, from: Nanos, to: Nanos, total: fn(&Sample) -> Option<f64>) -> Option<f64> {
         let grown_s = self.total_at(to, total)? - self.total_at(from, total)?;
         Some(rounded(grown_s / clock::seconds(to.saturating_sub(from).max(1))))
     }
 
-    /// A running total at the time `at`, interpolated between the samples around it.
+    /// Returns a running total at the time `at`, interpolated between the samples around it. Before the first sample
+    /// and after the last, the nearest one counts. Returns `None` if the samples lack that total.
     fn total_at(&self, at: Nanos, total: fn(&Sample) -> Option<f64>) -> Option<f64> {
         let (earlier, later) = self.samples.split_at(self.samples.partition_point(|sample| sample.at < at));
         match (earlier.last(), later.first()) {
@@ -234,7 +244,7 @@ fn time_after(start: Nanos, seconds: f64) -> Nanos {
     start + clock::nanos(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 
-/// A share from 0 to 1, with three decimals.
+/// Clamps a share to the range from 0 to 1, and rounds it to three decimals.
 fn rounded(share: f64) -> f64 {
     (share.clamp(0.0, 1.0) * 1e3).round() / 1e3
 }

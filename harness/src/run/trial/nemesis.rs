@@ -30,25 +30,27 @@ impl<'a> ServerSet<'a> {
         }
     }
 
+    /// Returns the kind of server, which all members share.
     pub(crate) fn server(self) -> Server {
         self.members()[0].backend()
     }
 
-    /// How many of them `fault` hits.
+    /// Returns how many members `fault` hits. The fault must be one that is meant for this set.
     pub(crate) fn victims(self, fault: &ScheduledFault) -> usize {
         fault.victims(self.server(), self.members().len(), fault.child.as_deref())
     }
 
-    /// `child` is their name, if they belong to a child of a composite.
+    /// Whether `fault` hits any member. In a composite subject, `child` names the child queue that these servers serve.
     pub(crate) fn is_hit_by(self, fault: &ScheduledFault, child: Option<&str>) -> bool {
         fault.victims(self.server(), self.members().len(), child) > 0
     }
 
-    /// The release that they were started with.
+    /// Returns the release that the servers were started with, before any upgrade.
     pub(crate) fn first_release(self) -> Release {
         Release::reported(self.server(), self.members()[0].version())
     }
 
+    /// Waits until the replicas of a cluster are in sync, and fails if that takes too long. A single server always is.
     pub(crate) async fn until_in_sync(self) -> Result<(), Cause> {
         match self {
             Self::One(_) => Ok(()),
@@ -56,7 +58,8 @@ impl<'a> ServerSet<'a> {
         }
     }
 
-    /// The indices of the members that `fault` hits now. The leader is that of `queue`.
+    /// Returns the indices of the members that `fault` hits now. "Leader" means the leader of `queue`, and `seed`
+    /// decides a random choice. Fails if the leader matters and the cluster reports none in time.
     pub(crate) async fn choose(
         self,
         fault: &ScheduledFault,
@@ -72,6 +75,7 @@ impl<'a> ServerSet<'a> {
             (Self::Cluster(cluster), Some(target)) if wanted < count => {
                 let leader =
                     timeout(LEADER_LIMIT, until_leader(cluster, queue)).await.map_err(|_| Cause::NoLeader)?;
+                // The leader comes first, since `false` sorts before `true`.
                 members.sort_by_key(|member| *member != leader);
                 let spares_leader = matches!(target, FaultTarget::Follower | FaultTarget::Majority);
                 if spares_leader {
@@ -84,8 +88,8 @@ impl<'a> ServerSet<'a> {
         Ok(members)
     }
 
-    /// Breaks the members `victims`, waits for `wait`, and returns when they serve again. Fails if the load never met the
-    /// fault.
+    /// Breaks the members `victims`, awaits `wait`, and repairs them; a restart does not wait. Returns when they serve
+    /// again. Fails with `NoEffect` if a fault of a link or a disk met no traffic, or does not apply to these servers.
     pub(crate) async fn apply_fault(
         self,
         kind: FaultKind,
@@ -100,6 +104,7 @@ impl<'a> ServerSet<'a> {
                 all_at_once(servers.iter().map(|server| server.kill())).await?;
                 if kind.cuts_power() {
                     for (number, disk) in (0..).zip(servers.iter().filter_map(|server| server.disk())) {
+                        // A torn power cut keeps a random part of the unflushed writes, and needs a seed for that.
                         let tearing_seed =
                             if kind == FaultKind::TornPowerCut { Some(mix(seed, number)) } else { None };
                         disk.cut_power(tearing_seed)?;
@@ -108,6 +113,7 @@ impl<'a> ServerSet<'a> {
                 wait.await;
                 all_at_once(servers.iter().map(|server| server.restart())).await?;
             }
+            // These faults hit clients, and the timeline injects them itself.
             FaultKind::KillConsumer | FaultKind::KillProducer => return Err(no_effect),
             FaultKind::Pause => {
                 all_at_once(servers.iter().map(|server| server.pause())).await?;
@@ -150,7 +156,8 @@ async fn until_leader(cluster: &Cluster, queue: &str) -> usize {
     }
 }
 
-/// Gives the servers' disks a fault until `wait` is over, and restarts the servers that it has harmed.
+/// Gives the servers' disks a fault until `wait` is over. Then restarts the servers that have ended or may have seen
+/// write errors. Fails with `NoEffect` if nothing was written or flushed during the fault.
 async fn break_disks(servers: &[&Running], kind: FaultKind, wait: impl Future) -> Result<(), Cause> {
     let fault = kind.disk_fault().ok_or(Cause::NoEffect(kind.name()))?;
     let disks: Vec<_> = servers.iter().filter_map(|server| server.disk()).collect();

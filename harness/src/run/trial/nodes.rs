@@ -20,8 +20,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The pause after a poll that `took` so long. Nodes that are short of CPU answer slowly, and polls without a pause
-/// would take the time that they need to agree.
+/// Returns how long to pause after a poll of the nodes that lasted `took`. Nodes that are short of CPU answer slowly,
+/// and polls without a pause would take the CPU time that the nodes need to agree.
 pub(super) fn pause_after_poll(took: Duration) -> Duration {
     (took * 4).clamp(PAUSE_MIN, PAUSE_MAX)
 }
@@ -82,7 +82,7 @@ impl Nodes {
         self.cluster.name(index).unwrap_or_default()
     }
 
-    /// Every node but one.
+    /// Returns the indices of all nodes except `index`.
     pub(crate) fn others(&self, index: usize) -> Vec<usize> {
         (0..self.count()).filter(|other| *other != index).collect()
     }
@@ -91,12 +91,13 @@ impl Nodes {
         nodes.iter().map(|index| self.cluster.members()[*index].direct_address()).collect()
     }
 
-    /// Fetches the views of these nodes concurrently.
+    /// Asks each of `nodes` for its view: the members and partitions that it knows. A node that does not answer has
+    /// `None`.
     pub(crate) async fn views(&self, nodes: &[usize]) -> Vec<Option<View>> {
         join_all(self.endpoints(nodes).into_iter().map(View::fetch)).await
     }
 
-    /// Whether these views agree that exactly these nodes are members.
+    /// Whether all `views` are present and equal, list exactly `members`, and have every partition assigned.
     pub(crate) fn agree(&self, views: &[Option<View>], members: &[usize]) -> bool {
         let ids: BTreeSet<_> = members.iter().map(|index| self.id(*index).to_owned()).collect();
         view::agree(views, &ids, self.replication_factor)
@@ -116,7 +117,8 @@ impl Nodes {
         }
     }
 
-    /// The delivered hooks and the missed events, each summed over these nodes.
+    /// Returns two sums over `nodes`: the calls of hooks (callbacks for cluster events) that they have delivered, and
+    /// the events that the hooks were too slow for. A node that does not answer adds nothing.
     pub(crate) async fn hooks(&self, nodes: &[usize]) -> (u64, u64) {
         let counts = join_all(self.endpoints(nodes).into_iter().map(view::hooks)).await;
         let mut all_delivered = 0;

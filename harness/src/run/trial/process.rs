@@ -42,9 +42,8 @@ pub(crate) struct ShardProcess {
 }
 
 impl ShardProcess {
-    /// Starts `queuebench shard` for `spec` in its own process group, so that only the runner gets a Ctrl-C from the
-    /// terminal and passes it on. The process asks the kernel to end it with its parent. If the trial has several
-    /// shards, each waits for orders.
+    /// Starts `queuebench shard` for `spec`, and forwards its events to `events`. The process gets its own process
+    /// group, so that only the runner gets a Ctrl-C from the terminal and passes it on.
     pub(crate) fn start(
         spec: &ShardSpec,
         shard: Shard,
@@ -64,21 +63,24 @@ impl ShardProcess {
             .args(["--index", &shard.index.to_string(), "--of", &shard.of.to_string()])
             .arg("--out")
             .arg(&out)
+            // The shard asks the kernel to end it when the runner ends.
             .arg("--with-parent");
         let is_coordinated = shard.of > 1;
         if is_coordinated {
+            // The shard waits for the runner's orders to begin and to end, so that all shards keep in step.
             command.arg("--conducted");
             if clock == Clock::Own {
                 command.arg("--own-clock");
             }
         }
-        // During a rolling fault, even an only shard is told when to end its load.
+        // A rolling restart or an upgrade may outlast the planned load, so even a sole shard is told when to end it.
         let takes_orders = is_coordinated || spec.profile.has_rolling_fault();
         command.stdin(if takes_orders { Stdio::piped() } else { Stdio::null() });
         Self::spawn(&mut command, usize::from(shard.index), out, events)
     }
 
-    /// Starts the process, and the tasks that read its two outputs.
+    /// Starts the process, a task that forwards the events on its standard output, and a task that keeps the end of its
+    /// standard error.
     fn spawn(
         command: &mut Command,
         index: usize,
@@ -107,12 +109,13 @@ impl ShardProcess {
         })
     }
 
-    /// The folder of its results.
+    /// Returns the folder into which the shard writes its results.
     pub(crate) fn out(&self) -> &Path {
         &self.out
     }
 
-    /// Sends a line; does nothing if the shard has ended.
+    /// Writes `input` to the shard's standard input as a line of JSON. Does nothing if the shard takes no orders or has
+    /// ended.
     pub(crate) async fn send(&mut self, input: &Input) {
         let Some(pipe) = &mut self.orders else { return };
         let Ok(mut line) = serde_json::to_string(input) else { return };
@@ -127,7 +130,8 @@ impl ShardProcess {
         self.child.id().and_then(|id| i32::try_from(id).ok())
     }
 
-    /// Sends SIGTERM, as soon as the shard can catch it. The shard drains briefly and writes what it measured.
+    /// Has the `listen` task send SIGTERM, as soon as the shard can catch it. The shard drains briefly and writes what
+    /// it measured.
     pub(crate) fn terminate(&self) {
         self.stop.cancel();
     }
@@ -135,7 +139,8 @@ impl ShardProcess {
     /// Waits for the process to exit. Call it once, after its output has ended.
     ///
     /// # Errors
-    /// The end of its standard error, if it failed.
+    /// If the process failed, or was stopped by a signal that `terminate` did not send. The error has the end of its
+    /// standard error, if it wrote any.
     pub(crate) async fn wait(&mut self) -> anyhow::Result<()> {
         let status = self.child.wait().await.context("cannot wait for the shard's process")?;
         let stderr_tail = (&mut self.stderr_tail).await.unwrap_or_default();
@@ -145,6 +150,7 @@ impl ShardProcess {
         if status.success() || (was_signalled && self.stop.is_cancelled()) {
             return Ok(());
         }
+        // The shard's notice that it is stopping does not explain a failure.
         let last_words = stderr_tail.trim_start_matches(STOPPING).trim_start();
         let why = if was_signalled {
             "its process got a signal to stop, and not from this run".to_owned()
@@ -157,10 +163,11 @@ impl ShardProcess {
     }
 }
 
-/// Forwards a shard's events until its output ends or the receiver is dropped, and passes on `stop`.
+/// Forwards a shard's events until its output ends or the receiver is dropped; `None` marks the end of the output. When
+/// `stop` is cancelled, sends the shard one SIGTERM.
 ///
-/// The shard writes a first line once it catches signals. An earlier signal would kill it, and a second one would end it
-/// before it has removed its topics.
+/// The shard writes a first line once it catches signals. An earlier signal would kill it, and a second one would end
+/// it before it has removed its topics.
 async fn listen(
     stdout: ChildStdout,
     index: usize,
@@ -205,7 +212,7 @@ pub(crate) async fn stderr_tail(mut stderr: ChildStderr) -> String {
     String::from_utf8_lossy(&text).trim().to_owned()
 }
 
-/// A specification can hold passwords, so only its owner reads it.
+/// Writes a file that only its owner can read, since a shard's specification can hold passwords.
 fn write_private(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;

@@ -1,12 +1,12 @@
 //! Shards on other machines: `--on kubernetes` and `--on ssh:`.
 //!
-//! The *runner* is the process that the user started. On each other machine it starts an *agent*, through `kubectl exec` or
-//! `ssh`, and talks to it over that command's input and output ([`link`]). Only agents reach the servers and read their
-//! credentials.
+//! The *runner* is the process that the user started. On each other machine it starts an *agent*, through `kubectl
+//! exec` or `ssh`, and talks to it over that command's input and output ([`link`]). Only agents reach the servers and
+//! read their credentials.
 //!
-//! With several shards, the runner directs each trial. Each agent starts its shard as a local run does, and ends when its
-//! stream ends. So such a trial does not survive a lost connection. With one shard, the agent starts the [`whole`] command
-//! instead, which goes on without the runner for a while.
+//! With several shards, the runner directs each trial. Each agent starts its shard as a local run does, and ends when
+//! its stream ends. So such a trial does not survive a lost connection. With one shard, the agent starts the [`whole`]
+//! command instead, which goes on without the runner for a while.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
@@ -47,8 +47,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How many agents are started at once. By default, sshd drops connections when ten have not logged in yet.
 const LOGINS_MAX: usize = 8;
 
-/// Marks the phases of a whole command's trial in which a CPU limit held `machine` up, as is done for a shard. Returns the
-/// warnings.
+/// Blames the load generator for the measured phases in which a CPU limit throttled `machine`, and returns a warning
+/// for each. This serves a run whose whole command runs on that machine; a remote shard reports its throttling itself.
 pub(crate) fn judge_throttling(trial: &mut Trial, machine: &str) -> Vec<String> {
     let mut throttled_s = Vec::new();
     for phase in &trial.phases {
@@ -68,7 +68,7 @@ pub(crate) struct Machines {
     given_up: OnceCell<String>,
     /// Whether the machine has a run that nobody has fetched. Its Job must then stay.
     keeps_run: Cell<bool>,
-    /// Whether another runner has started the run. That goes on when this one ends.
+    /// Whether this runner is a guest: another runner has started the run, which goes on when this runner ends.
     is_guest: Cell<bool>,
     ui: Ui,
     stop: CancellationToken,
@@ -88,9 +88,9 @@ impl Machines {
         }
     }
 
-    /// Starts an agent for each shard.
+    /// Starts an agent for each shard. On Kubernetes, it first creates the Job whose pods run the agents.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
-        // Not interrupted: a Job that is created meanwhile must be known, so that it is deleted.
+        // Ctrl-C does not interrupt this step: a Job that is being created must become known, so that it is deleted.
         if let Platform::Kubernetes { kubectl, manifest } = &self.placement.platform {
             let job = Job::create(kubectl, manifest).await?;
             self.ui.say(&format!("created {job}"));
@@ -104,17 +104,19 @@ impl Machines {
         Ok(())
     }
 
-    /// Starts an agent beside the run of an earlier runner.
+    /// Starts an agent on the machine where an earlier runner has left its run. This runner becomes a guest of that
+    /// run, and leaves its Job in place until the run is fetched.
     async fn rejoin(&self) -> anyhow::Result<()> {
         self.keeps_run.set(true);
         self.is_guest.set(true);
         if let Platform::Kubernetes { kubectl, .. } = &self.placement.platform {
             let _ = self.job.set(Job::find(kubectl, &self.placement.name).await?);
         }
+        // The deadline is now, since the pod must be running already.
         self.unless_stopped(self.connect(Instant::now())).await.map(drop)
     }
 
-    /// Ends the agents. Deletes the Job, unless that has a run to fetch.
+    /// Ends the agents. Deletes the Kubernetes Job, unless its pod has a run that nobody has fetched.
     pub(crate) async fn stop(&self) {
         join_all(self.links.take().values().map(|link| link.close())).await;
         if self.keeps_run.get() {
@@ -134,7 +136,7 @@ impl Machines {
         }
     }
 
-    /// The machine of the first shard.
+    /// Asks the first shard's agent to describe its machine for the record.
     pub(crate) async fn environment(&self) -> anyhow::Result<Environment> {
         match self.links().await?[0].ask(Request::Describe).await? {
             Reply::Environment(environment) => Ok(*environment),
@@ -142,7 +144,8 @@ impl Machines {
         }
     }
 
-    /// What the machine of the first shard finds at a value of `--at`.
+    /// Asks the first shard's agent what the server at `at`, a value of `--at`, is and allows. Returns rows of a label
+    /// and a text.
     pub(crate) async fn examine(&self, at: &str) -> anyhow::Result<Vec<(String, String)>> {
         let link = self.links().await?.swap_remove(0);
         match self.unless_stopped(link.ask(Request::Examine(at.to_owned()))).await? {
@@ -151,8 +154,8 @@ impl Machines {
         }
     }
 
-    /// Checks a subject's servers from the machine of the first shard. The inner error says why they cannot be used;
-    /// the outer one is the machine's own.
+    /// Checks a subject's servers from the machine of the first shard. The inner error says why the servers cannot be
+    /// used, or that the check was interrupted. The outer error is a failure of the machine or its link.
     pub(crate) async fn probe(
         &self,
         request: &SubjectRequest,
@@ -174,12 +177,13 @@ impl Machines {
                 Ok(Ok(*probed))
             }
             Ok(_) => bail!("{} did not answer the probe", link.name()),
+            // The link still works, so the error is the agent's answer about the servers.
             Err(error) if link.is_usable() => Ok(Err(error.to_string())),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes the queues of a failed trial from any machine that is left.
+    /// Removes the queues of a failed trial from the servers, through any agent that can still be reached.
     pub(crate) async fn discard(
         &self,
         request: &SubjectRequest,
@@ -201,7 +205,8 @@ impl Machines {
         Target { request: request.clone(), addresses, queue: queue.to_owned() }
     }
 
-    /// A working link for each shard. Kubernetes replaces a lost pod, and a host may answer again.
+    /// Returns a working link for each shard, and reconnects where one was lost: Kubernetes replaces a lost pod, and a
+    /// host may answer again. Fails at once if an earlier call has given up.
     async fn links(&self) -> anyhow::Result<Vec<Arc<Link>>> {
         if let Some(reason) = self.given_up.get() {
             bail!("{reason}");
@@ -236,8 +241,8 @@ impl Machines {
         }
     }
 
-    /// Starts an agent for each shard that has no working link, and returns the links of all. Pods may take until `deadline`
-    /// to start.
+    /// Starts an agent for each shard that has no working link, and returns the links of all. Pods may take until
+    /// `deadline` to start.
     async fn connect(&self, deadline: Instant) -> anyhow::Result<Vec<Arc<Link>>> {
         let Placement { platform, shards, program, .. } = &self.placement;
         self.links.borrow_mut().retain(|_, link| link.is_usable());
@@ -261,6 +266,7 @@ impl Machines {
         Ok((0..*shards).map(|shard| Arc::clone(&self.links.borrow()[&shard])).collect())
     }
 
+    /// Awaits `work`, but drops it and fails with "interrupted" if the run is stopped first.
     async fn unless_stopped<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         self.stop.run_until_cancelled(Box::pin(work)).await.unwrap_or_else(|| Err(anyhow!("interrupted")))
     }

@@ -1,7 +1,7 @@
 //! Samples the resource use of the subject's and the harness's processes while a trial runs.
 //!
-//! The CPU time is that of the processes themselves. It leaves out the kernel's own threads, such as those that write pages
-//! back to the disk.
+//! The CPU time is that of the processes themselves. It leaves out the kernel's own threads, such as those that write
+//! pages back to the disk.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(crate) struct TrialUsage {
     subject_observed: bool,
     /// Whether the subject has processes, and the system shows none of them.
     is_subject_hidden: bool,
-    /// The same for the harness.
+    /// Whether the harness has watched processes, and the system shows none of them.
     is_harness_hidden: bool,
     device: Option<Device>,
 }
@@ -79,6 +79,8 @@ impl Sampler {
     /// Four samples a second; each costs a few system calls.
     pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
+    /// Watches the subject's processes `pids`. `tasks` is the count of live tasks that its services report, if it has
+    /// any.
     pub(crate) fn new(pids: Vec<i32>, tasks: Option<Arc<AtomicU64>>) -> Self {
         Self { pids, tasks, ..Self::default() }
     }
@@ -88,7 +90,7 @@ impl Sampler {
         Self { device, ..self }
     }
 
-    /// Discards the samples taken before the load begins.
+    /// Discards the samples taken before the load, and takes the load's first one.
     pub(crate) fn begin(&mut self) {
         self.samples.clear();
         self.sample();
@@ -100,18 +102,19 @@ impl Sampler {
         self.pids = pids;
     }
 
+    /// Whether one of the subject's processes was seen to be the child of another, so that more may come and go.
     pub(crate) fn has_forks(&self) -> bool {
         self.has_forks
     }
 
-    /// Watches this process of the harness, too.
+    /// Watches this process of the harness, too. `None` stands for a shard without a local process, and is ignored.
     pub(crate) fn watch_harness(&mut self, pid: Option<i32>) {
         if let Some(pid) = pid {
             self.harness_cpu_s.insert(pid, None);
         }
     }
 
-    /// Reads the present usage of all watched processes.
+    /// Reads the present usage of all watched processes, and stores it as one sample.
     pub(crate) fn sample(&mut self) {
         self.sample_harness();
         let at = clock::now();
@@ -123,6 +126,7 @@ impl Sampler {
         let memory: Vec<_> = processes.iter().map(|it| memory::Reading::of_process(it, &self.pids)).collect();
         self.has_forks |= memory.iter().any(memory::Reading::is_of_a_fork);
         let open_files = process::open_files(&self.pids);
+        // The kernel's count of the subject's writes serves to tell them from other writes to the same disk.
         let charged = self.writes.total(&writes, process::exists);
         self.samples.push(Sample {
             at,
@@ -156,6 +160,7 @@ impl Sampler {
         if self.is_out_of_files { failure.context(super::limits::Limit::OpenFiles) } else { failure }
     }
 
+    /// Ends the sampling, and returns the samples with a note of which processes could not be seen.
     pub(crate) fn finish(mut self) -> TrialUsage {
         cut_spikes(&mut self.samples);
         TrialUsage {
@@ -169,8 +174,9 @@ impl Sampler {
     }
 }
 
-/// Lowers each count of written bytes that is higher than the next one. A large page counts whole while a small write to it
-/// is being flushed, and by the next sample the device has the true bytes.
+/// Lowers each sample's count of written bytes to the next sample's, if that is lower. Such a spike is an artefact: a
+/// large page counts whole while a small write to it is being flushed, and by the next sample the device has the true
+/// bytes.
 fn cut_spikes(samples: &mut [Sample]) {
     for index in 1..samples.len() {
         if let Some(next) = samples[index].disk
@@ -182,7 +188,8 @@ fn cut_spikes(samples: &mut [Sample]) {
 }
 
 impl TrialUsage {
-    /// The cores that the harness used in each whole window from `started` on; none if it was not seen.
+    /// Returns how many cores the harness used in each whole window from `started` on. The list is empty if the system
+    /// did not show the harness's processes.
     pub(crate) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
         if self.is_harness_hidden {
             return Vec::new();
@@ -210,6 +217,7 @@ impl TrialUsage {
             reason = "a window is shorter than a century"
         )]
         let window_ns = (window_s * 1e9) as Nanos;
+        // Without a total, the disk's writes cannot be told to be the subject's, so no window gets a figure either.
         if written.is_some() {
             trial.disk_writes = self.written_by_window(started, window_ns, trial.series.windows.len());
         }
@@ -220,7 +228,8 @@ impl TrialUsage {
         }
     }
 
-    /// Writes the usage between two times into a window that is `length_s` long.
+    /// Writes the usage between two times into a window that is `length_s` long: the mean of the CPU use, and the peaks
+    /// of memory, open files and tasks.
     fn fill_window(&self, window: &mut Window, from: Nanos, to: Nanos, length_s: f64) {
         if !self.is_harness_hidden
             && let Some(cpu_s) = self.growth(from, to, |sample| sample.harness_cpu_s)
@@ -235,10 +244,12 @@ impl TrialUsage {
         let within = &self.samples[self.samples_before(from)..self.samples_before(to)];
         window.subject_rss_bytes = within.iter().filter_map(|sample| sample.rss_bytes).max();
         window.subject_open_files = within.iter().filter_map(|sample| sample.open_files).max();
+        // A count of 0 tasks means that it is unknown.
         window.subject_tasks = within.iter().map(|sample| sample.tasks).max().filter(|tasks| *tasks > 0);
     }
 
-    /// The bytes that the subject wrote to the disk between two samples, if they can be told from those of others.
+    /// Returns the bytes that the subject wrote to the disk between two samples. Returns `None` if the subject or its
+    /// disk was not observed, or if its writes cannot be told from those of other processes.
     fn written(&self, first: &Sample, last: &Sample) -> Option<f64> {
         if !self.subject_observed {
             return None;
@@ -246,8 +257,10 @@ impl TrialUsage {
         self.device.as_ref()?.written(&first.disk?, &last.disk?)
     }
 
-    /// The bytes that the subject wrote in the whole trial. The trial ends with the removal of its queue, which drops the
-    /// pages that were still waiting. So the highest count from the end of the load on is taken as the last one.
+    /// Returns the bytes that the subject wrote in the whole trial; `None` if they are not known.
+    ///
+    /// The trial ends with the removal of its queue, which drops unwritten pages and so lowers the count. Therefore the
+    /// measurement ends at the sample with the highest count from `load_end` on, and not at the last sample.
     fn written_in_all(&self, load_end: Nanos) -> Option<f64> {
         let last_in_load = self.samples.iter().rposition(|sample| sample.at <= load_end)?;
         let before_removal =
@@ -255,7 +268,8 @@ impl TrialUsage {
         self.written(self.samples.first()?, before_removal)
     }
 
-    /// The bytes that the disk took beyond its idle rate, in each of so many windows. Empty if any sample lacks the disk.
+    /// Returns the bytes written to the disk beyond its idle rate, for each of the first `windows` windows from
+    /// `started` on. The list is empty if any sample has no reading of the disk.
     fn written_by_window(&self, started: Nanos, window_ns: Nanos, windows: usize) -> Vec<f64> {
         let Some(device) = &self.device else { return Vec::new() };
         if self.samples.iter().any(|sample| sample.disk.is_none()) {
@@ -267,7 +281,7 @@ impl TrialUsage {
         taken.take(windows).map(|bytes| (bytes - idle_bytes).max(0.0).round()).collect()
     }
 
-    /// Records the subject's usage over the whole trial, in which it has `written` so many bytes.
+    /// Records the subject's usage over the whole trial. `written` is the bytes that it wrote to the disk, if known.
     #[expect(clippy::cast_possible_truncation, reason = "counts of bytes")]
     fn fill_subject(&self, trial: &mut Trial, written: Option<f64>) {
         let (Some(first), Some(last)) = (self.samples.first(), self.samples.last()) else { return };
@@ -278,10 +292,12 @@ impl TrialUsage {
             disk_written_bytes: written.map(|bytes| bytes as u64),
             network_bytes: network_bytes_between(first, last),
         };
+        // `spread_over` fills in the CPU time per message.
         trial.resources.subject = usage.spread_over(trial.delivery.acknowledged);
     }
 
-    /// `None` if any sample has no figure, since the peak may lie there.
+    /// Returns the subject's highest resident memory. Returns `None` if no memory was seen, or if any sample has no
+    /// figure, since the peak may lie there.
     fn rss_peak_bytes(&self) -> Option<u64> {
         let mut peak = 0;
         for sample in &self.samples {
@@ -290,8 +306,9 @@ impl TrialUsage {
         if peak == 0 { None } else { Some(peak) }
     }
 
-    /// The subject's usage per message in a phase. Only samples within the phase count: interpolating to its ends would
-    /// charge it for a neighbour with many times its rate.
+    /// Returns the subject's usage per message in a phase; `None` if the phase has fewer than two samples, or no
+    /// message between them. Only samples within the phase count: interpolating to its ends could charge it for a
+    /// neighbouring phase with many times its rate.
     #[expect(clippy::cast_precision_loss, reason = "counts of bytes below 2^53")]
     fn cost(&self, phase: &Phase, started: Nanos) -> Option<Cost> {
         let mut within = self.samples.iter().filter(|sample| {
@@ -311,7 +328,7 @@ impl TrialUsage {
         })
     }
 
-    /// By how much a running total grew in each window from `started` on, for as long as there are samples.
+    /// Returns by how much a running total grew in each window from `started` on, for as long as there are samples.
     fn growth_by_window(
         &self,
         started: Nanos,
@@ -322,7 +339,7 @@ impl TrialUsage {
         starts.map_while(move |from| self.growth(from, from + window_ns, total))
     }
 
-    /// By how much a running total grew between two times.
+    /// Returns by how much a running total grew between two times; `None` if `to` lies after the last sample.
     fn growth(&self, from: Nanos, to: Nanos, total: fn(&Sample) -> f64) -> Option<f64> {
         Some(self.total_at(to, total)? - self.total_at(from, total)?)
     }

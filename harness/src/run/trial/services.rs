@@ -1,5 +1,5 @@
-//! The services of a pipeline subject: three kinds of process, fresh for every trial. They start from the back to the
-//! front and stop from the front to the back.
+//! The services of a pipeline subject, fresh for every trial. A message passes the gateway, the ingest service and a
+//! processor. The services stop in that order, and start in the opposite one.
 //!
 //! Stopping is part of the trial: a service that does not drain in time, or reports unfinished work, causes a warning
 //! in the record.
@@ -68,7 +68,7 @@ impl Services {
                 env.insert("COMPOSITE_STRATEGY".to_owned(), unquoted(&serde_json::json!(strategy)));
             }
             let label = format!("{name}-processor-{number}");
-            // One after another, so that the first creates what the others find.
+            // One after another, so that the first processor creates the streams and topics that the others use.
             processors.push(start_service("processor", label, env, logs).await?);
         }
         let urls: Vec<_> = processors.iter().map(|processor| processor.url().to_owned()).collect();
@@ -84,7 +84,7 @@ impl Services {
         Ok(Self { gateway, ingest, processors })
     }
 
-    /// Their process ids.
+    /// Returns the process ids of all services.
     pub(crate) fn pids(&self) -> Vec<i32> {
         [&self.gateway, &self.ingest].into_iter().chain(&self.processors).map(Service::pid).collect()
     }
@@ -114,6 +114,7 @@ pub(crate) struct TaskWatch {
 }
 
 impl TaskWatch {
+    /// Starts a task that polls the services at `addresses` and stores the sum of their live tasks.
     fn start(addresses: Vec<String>) -> Self {
         let count = Arc::new(AtomicU64::new(0));
         let shared_count = Arc::clone(&count);
@@ -130,6 +131,7 @@ impl TaskWatch {
         Self { count, watching }
     }
 
+    /// Returns the shared counter with the latest sum. It is 0 until all services have answered one poll.
     pub(crate) fn count(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.count)
     }
@@ -141,7 +143,7 @@ impl Drop for TaskWatch {
     }
 }
 
-/// The sum of the live tasks of the services at these addresses; `None` if one does not tell.
+/// Sums the live tasks in the metrics of the services at `addresses`. Returns `None` if any service gives no count.
 async fn alive_tasks(addresses: &[String]) -> Option<u64> {
     let mut sum = 0;
     for address in addresses {
@@ -181,7 +183,8 @@ async fn start_service(
     Ok(Service::start(spec).await?)
 }
 
-/// The variables of a processor whose queue is called `name`, on the servers `endpoints`.
+/// Returns the environment variables of a processor whose queue is called `name` and lies on the servers `endpoints`.
+/// Fails if a server that the queue needs was not started, or is of a kind that the pipeline cannot use.
 fn processor_env(
     config: &PipelineConfig,
     endpoints: &Endpoints<'_>,
@@ -206,7 +209,7 @@ fn processor_env(
     Ok(env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-/// A URL without its scheme.
+/// Returns the `host:port` of a service's URL.
 fn authority(url: &str) -> String {
     url.trim_start_matches("http://").trim_end_matches('/').to_owned()
 }

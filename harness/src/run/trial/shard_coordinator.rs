@@ -1,8 +1,9 @@
-//! Coordinates the shards of one trial: which segment of phases begins when, and when the trial is over.
+//! Coordinates the shards of one trial: when each segment begins, and when the trial is over. A segment is a series of
+//! phases that follow each other without a pause.
 //!
 //! A shard knows only its own counts, and another shard's consumers may receive its messages. So the shards wait for
-//! orders between segments and at the end, and the coordinator decides. It does no I/O: it takes events and the time, and
-//! returns orders.
+//! orders between segments and at the end, and the coordinator decides. It does no I/O: it takes events and the time,
+//! and returns orders.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -14,8 +15,8 @@ use queuebench_harness::trial::Arrival;
 /// How far ahead a segment is announced, so that every shard gets the order in time.
 const LEAD_NS: u64 = 30_000_000;
 
-/// How long partitions may still move after the last consumer has joined. Members notice the second round of a rebalance
-/// at their next heartbeat, after up to 3 s.
+/// How long partitions may still move after the last consumer has joined. Members notice the second round of a
+/// rebalance at their next heartbeat, after up to 3 s.
 const REBALANCE: Duration = Duration::from_secs(4);
 
 /// The coordinator of one trial.
@@ -23,6 +24,7 @@ pub(super) struct ShardCoordinator {
     phases: usize,
     /// The first phase of each segment that is still to begin.
     to_begin: VecDeque<usize>,
+    /// The number of consumer groups, each of which receives every message.
     groups: u64,
     /// Whether the consumers run, by phase. Without them, no wait brings the backlog down.
     consumes: Vec<bool>,
@@ -68,15 +70,17 @@ impl ShardCoordinator {
         }
     }
 
-    /// Where consumers hold sessions in a group, those of the first shard hand partitions over to the others. That must
-    /// not count as latency, so a trial without a warm-up phase waits for it.
+    /// Delays the first phase until the consumer group has rebalanced, if the queue in `config` rebalances and that
+    /// phase is measured. The first shard's consumers hand partitions over to those of later shards, which must not
+    /// count as latency. An unmeasured first phase, a warm-up, covers that time by itself.
     pub(super) fn after_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
         let rebalances = crate::admission::queue_of(config).is_some_and(|queue| queue.abilities().rebalances);
         let waits = rebalances && profile.phases.first().is_some_and(|first| first.measured);
         Self { settling: if waits { REBALANCE } else { Duration::ZERO }, ..self }
     }
 
-    /// Records an event of a shard.
+    /// Notes a shard's totals and the phase that it waits for, and the time at which any shard last received a message.
+    /// Events that carry no totals are ignored.
     pub(super) fn observe(&mut self, shard: usize, event: &Event, now: Instant) {
         let Some(state) = self.shards.get_mut(shard) else { return };
         match event {
@@ -94,7 +98,8 @@ impl ShardCoordinator {
         }
     }
 
-    /// The next order, if one is due; `clock_ns` is the machine's monotonic clock.
+    /// Returns the order to begin the next segment or to end the trial, if one is due. None is due before all shards
+    /// wait for it. `clock_ns` is the machine's monotonic clock, on which a segment's start is given.
     pub(super) fn decide(&mut self, now: Instant, clock_ns: u64) -> Option<Order> {
         let next_phase = self.to_begin.front().copied().unwrap_or(self.phases);
         let all_wait = self.shards.iter().all(|shard| shard.waits_for == Some(next_phase));
@@ -114,6 +119,7 @@ impl ShardCoordinator {
             return Some(Order::Begin { phase: next_phase, at_ns: clock_ns + LEAD_NS });
         }
 
+        // All segments are over, and the shards drain: their consumers receive the messages that are left.
         let is_overdue = waited >= self.drain_deadline;
         let quiet = now.duration_since(self.received_at.max(waiting_since));
         if !(self.drain_alone || is_overdue || self.has_drained(quiet)) {
@@ -123,8 +129,8 @@ impl ShardCoordinator {
         Some(Order::End { deadline_passed: is_overdue && self.outstanding() > 0 })
     }
 
-    /// Whether a segment may begin with this phase, for which all shards have `waited`. Before a later one, the consumers
-    /// get some time to catch up.
+    /// Whether the segment that starts with `phase` may begin, after all shards have `waited` so long for it. The first
+    /// segment waits for any rebalance. A later one waits until the consumers have caught up, at most `CATCH_UP_MAX`.
     fn may_begin(&self, phase: usize, waited: Duration) -> bool {
         if phase == 0 {
             return waited >= self.settling;
@@ -133,7 +139,8 @@ impl ShardCoordinator {
         !is_catching_up || waited >= CATCH_UP_MAX
     }
 
-    /// Whether no further message is to be expected, after a `quiet` time without one.
+    /// Whether no further message is to be expected, when none has arrived for the time `quiet`. Either the counts
+    /// prove that all have arrived, or the silence is long and the queue reports itself empty.
     fn has_drained(&self, quiet: Duration) -> bool {
         let totals = self.totals();
         let arrival = Arrival {
@@ -149,7 +156,8 @@ impl ShardCoordinator {
         self.ended
     }
 
-    /// Messages acknowledged and not yet received, over all shards and groups.
+    /// Returns how many receipts are still due, over all shards: each consumer group must receive each acknowledged
+    /// message.
     pub(super) fn outstanding(&self) -> u64 {
         let acknowledged: u64 = self.shards.iter().map(|shard| shard.totals.acknowledged).sum();
         (acknowledged * self.groups).saturating_sub(self.received)
@@ -163,7 +171,7 @@ impl ShardCoordinator {
             acknowledged: sum.acknowledged + one.acknowledged,
             received: sum.received + one.received,
             unknown: sum.unknown + one.unknown,
-            // They all ask the same queue.
+            // All shards ask the same queue whether it is empty, so one answer is enough.
             emptied: sum.emptied || one.emptied,
             rate_per_s: sum.rate_per_s + one.rate_per_s,
             // Percentiles cannot be summed, so show the highest.

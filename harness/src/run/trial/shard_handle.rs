@@ -10,7 +10,8 @@ use super::remote::RemoteShard;
 use super::thread::ShardThread;
 use crate::shard::Input;
 
-/// Dropping it ends the shard.
+/// One running shard: a child process, a thread of this process, or a process on another machine. Dropping the handle
+/// ends the shard.
 pub(super) enum ShardHandle<'a> {
     Local(ShardProcess),
     Thread(ShardThread),
@@ -25,6 +26,7 @@ impl ShardHandle<'_> {
         }
     }
 
+    /// Returns the id of the process that runs the shard; `None` if that has ended or is on another machine.
     pub(super) fn local_pid(&self) -> Option<i32> {
         match self {
             Self::Local(process) => process.pid(),
@@ -37,13 +39,13 @@ impl ShardHandle<'_> {
     pub(super) async fn order(&mut self, order: Order) {
         match self {
             Self::Local(process) => process.send(&Input::Order(order)).await,
-            // An only shard has no coordinator.
+            // A thread is always its trial's sole shard, so no coordinator gives it orders.
             Self::Thread(_) => {}
             Self::Remote(shard) => shard.order(order),
         }
     }
 
-    /// Tells a shard whose load has extension that the faults are over.
+    /// Tells the shard that the faults are over, so that it may end a load that was extended to outlast them.
     pub(super) async fn end_load(&mut self, order: &EndOrder) {
         match self {
             Self::Local(process) => process.send(&Input::EndLoad(order.clone())).await,
@@ -62,7 +64,7 @@ impl ShardHandle<'_> {
         }
     }
 
-    /// How the shard ended. Call it once, after its last event.
+    /// Waits for the shard to end, and returns its error if it failed. Call it once, after its last event.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         match self {
             Self::Local(process) => process.wait().await,
@@ -71,7 +73,7 @@ impl ShardHandle<'_> {
         }
     }
 
-    /// The folder of its results on this machine.
+    /// Returns the folder on this machine that has the shard's results. Those of a remote shard are downloaded first.
     pub(super) async fn results(self) -> anyhow::Result<PathBuf> {
         match self {
             Self::Local(process) => Ok(process.out().to_owned()),

@@ -39,7 +39,8 @@ impl Finished {
         &self.result.trial
     }
 
-    /// The trial as the conclusion of `record` judges it. That may allow a service its missing results.
+    /// Returns the trial with the verdict that the user's limits in `record` give it. A limit may, for example, allow a
+    /// service to leave some results missing.
     pub(crate) fn judged(&self, record: &Run) -> Cow<'_, queuebench_model::Trial> {
         judged(record, &self.result.subject, self.trial())
     }
@@ -81,7 +82,8 @@ pub(crate) enum ShardFailure {
 /// How long the shards may take to end after a stop signal.
 pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(45);
 
-/// Runs the trial in so many shards, whose folders are below `out`, and joins their results.
+/// Runs the trial in `shard_count` shards, whose folders are below `out`. Returns their merged results, together with
+/// what the runner saw: the faults and the resource usage.
 pub(crate) async fn run_shards(
     spec: &ShardSpec,
     shard_count: u16,
@@ -96,7 +98,8 @@ pub(crate) async fn run_shards(
         folders.push(shard.results().await?);
     }
     let (mut result, histograms) = match &folders[..] {
-        // Of several, only the first has started if the trial was interrupted before its load.
+        // One folder needs no merging. A trial of several shards also has only one if it was interrupted before its
+        // load, when only the first shard had started.
         [folder] => shard::read(folder)?,
         folders => {
             warnings.push(
@@ -112,7 +115,8 @@ pub(crate) async fn run_shards(
         extension.describe(&mut finished);
     }
     if let Some(remote) = trial_context.remote {
-        // This machine's samples say nothing of the shards, and their clocks nothing of the run.
+        // This machine's samples say nothing about remote shards, so they are dropped. The start time that the shards
+        // recorded is on their own clocks, so the runner's takes its place.
         finished.usage = TrialUsage::default();
         finished.result.started_ns = started_ns;
         remote.complete(&mut finished).await?;

@@ -1,4 +1,4 @@
-//! A trial on a thread of this process, for a caller that cannot be started again.
+//! Runs a trial on a thread of this process, for a calling program that cannot be started again as a shard's process.
 
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,8 @@ impl ShardThread {
         let (end, ended) = oneshot::channel();
         let this =
             Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end: LoadEnd::default() };
-        // A trial must not wait for its runner. It has a few events a second, and a time limit.
+        // The channel is unbounded, since a trial must not wait for its runner. It cannot grow far: a trial has a few
+        // events a second, and a time limit.
         let (update_sender, mut updates) = mpsc::unbounded_channel();
         let coordination = Coordination {
             has_runner: true,
@@ -52,7 +53,7 @@ impl ShardThread {
             // A failure of the user's code explains any failure of the trial.
             let _ = end.send(check_user_code(&user_code).and(result));
         })?;
-        // It ends with the thread, which holds the sender.
+        // This task ends with the thread, which holds the sender. `None` tells the runner that no event follows.
         tokio::spawn(async move {
             while let Some(update) = updates.recv().await {
                 let _ = events.send((0, Some(update))).await;
@@ -62,7 +63,7 @@ impl ShardThread {
         Ok(this)
     }
 
-    /// The folder of its results.
+    /// Returns the folder into which the trial writes its results.
     pub(super) fn out(&self) -> &Path {
         &self.out
     }
@@ -72,7 +73,7 @@ impl ShardThread {
         self.stop.cancel();
     }
 
-    /// How the trial ended. Call it once, after its last event.
+    /// Waits for the trial's thread to end, and returns its error if it failed. Call it once, after its last event.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         (&mut self.ended).await.unwrap_or_else(|_| Err(anyhow!("the trial's thread panicked")))
     }
@@ -84,7 +85,7 @@ impl Drop for ShardThread {
     }
 }
 
-/// Fails if the test's `messages` or its handler has failed.
+/// Fails if the user's code in a load test has failed: the function that makes its messages, or its handler.
 fn check_user_code(user_code: &UserCode) -> anyhow::Result<()> {
     if let Some(messages) = &user_code.messages
         && let Some(failure) = messages.failure()

@@ -2,6 +2,8 @@
 //!
 //! The load continues meanwhile. Every fault is undone, also when the trial ends early, so that the next trial finds a
 //! working server. The trial fails if a server does not come back, or if a fault had not begun when the load ended.
+//!
+//! Throughout, `origin` is the time at which the load began. Recorded times are seconds since then.
 
 use std::time::Duration;
 
@@ -55,7 +57,7 @@ struct Target<'a> {
     set: ServerSet<'a>,
     /// In order of time.
     faults: Vec<ScheduledFault>,
-    /// A fault holds it, so that the next waits until the servers have recovered.
+    /// A fault holds this lock, so that the next fault waits until the servers have recovered.
     turn: tokio::sync::Mutex<Progress>,
 }
 
@@ -95,7 +97,8 @@ pub(crate) enum Cause {
 }
 
 impl<'a> Timeline<'a> {
-    /// A timeline of those `faults` that hit one of `sets` or `nodes`. A set may have the name of a composite's child.
+    /// Builds a timeline of those `faults` that hit one of the server `sets` or the cluster's `nodes`. In a composite
+    /// subject, which combines several queues, each set comes with the name of the child queue that it serves.
     pub(crate) fn new(
         faults: &[ScheduledFault],
         mut sets: Vec<(Option<String>, ServerSet<'a>)>,
@@ -119,6 +122,7 @@ impl<'a> Timeline<'a> {
         Self { targets, nodes, queue, seed, ..Self::default() }
     }
 
+    /// Makes the run's `stop` signal end the faults in progress, and keep further ones from beginning.
     pub(crate) fn stopped_by(self, stop: &CancellationToken) -> Self {
         Self { over: stop.child_token(), stop: stop.clone(), ..self }
     }
@@ -128,6 +132,7 @@ impl<'a> Timeline<'a> {
         Self { calm, ..self }
     }
 
+    /// Returns each fault that hits servers, together with those servers.
     fn server_faults(&self) -> impl Iterator<Item = (&ScheduledFault, &Target<'a>)> {
         self.targets.iter().flat_map(|target| target.faults.iter().map(move |fault| (fault, target)))
     }
@@ -137,13 +142,14 @@ impl<'a> Timeline<'a> {
         self.server_faults().any(|(own, _)| own == fault)
     }
 
-    /// Adds those of `faults` that hit a client.
+    /// Adds those of `faults` that kill a client. `victim` starts the extra client that each of them kills.
     pub(crate) fn kill_clients(&mut self, faults: &[ScheduledFault], victim: &Victim) {
         let kills = faults.iter().filter(|fault| fault.hits_client());
         self.client_kills.extend(kills.map(|fault| (fault.clone(), victim.clone())));
     }
 
-    /// Adds those of `faults` that are functions of a load test. `functions` has them in the same order.
+    /// Adds the "own" faults among `faults`: those that a load test injects with a function of its own. `functions` has
+    /// one function for each, in the same order.
     pub(crate) fn add_own_faults(&mut self, faults: &[ScheduledFault], functions: &[OwnFault]) {
         let own = faults.iter().filter(|fault| fault.is_own()).cloned();
         self.own_faults.extend(own.zip(functions.iter().cloned()));
@@ -153,22 +159,24 @@ impl<'a> Timeline<'a> {
         self.targets.is_empty() && self.client_kills.is_empty() && self.own_faults.is_empty()
     }
 
-    /// Whether a fault takes more than a subject of this class promises to survive.
+    /// Whether any fault is more severe than a subject with this `durability` promises to survive.
     pub(crate) fn exceeds(&self, durability: Durability) -> bool {
         self.server_faults().any(|(fault, target)| match durability {
             Durability::Volatile => fault.can_wipe(),
             Durability::ProcessCrash => fault.cuts_power(),
+            // Replicas cover the power cut of one node, but not of several at once.
             Durability::NodeLoss => fault.cuts_power() && target.set.victims(fault) > 1,
             Durability::PowerLoss => false,
         })
     }
 
-    /// Whether a fault can make another replica the leader.
+    /// Whether any fault hits a set of several replicas, and so can make another replica the leader.
     pub(crate) fn hits_replicas(&self) -> bool {
         self.targets.iter().any(|target| target.set.members().len() > 1)
     }
 
-    /// Injects each fault when the plan reaches its time.
+    /// Injects each fault when the load reaches its time, and undoes it. Returns when all faults are over and the load
+    /// has run undisturbed for `calm`. Fails if a fault could not be done or undone, unless the run was stopped.
     pub(crate) async fn play(&self, plan_clock: &PlanClock, bar: &TrialBar) -> Result<(), TimelineError> {
         // The trial may end before its load begins.
         let Some(origin) = self.over.run_until_cancelled(plan_clock.until_begun()).await else {
@@ -211,20 +219,21 @@ impl<'a> Timeline<'a> {
         self.over.cancel();
     }
 
-    /// The upgrades so far, in order of time.
+    /// Returns the upgrades that have ended so far, in order of time.
     pub(crate) fn upgrades(&self) -> Vec<Upgrade> {
         let mut upgrades = self.upgrades.lock().clone();
         upgrades.sort_by(|a, b| a.start_s().total_cmp(&b.start_s()));
         upgrades
     }
 
-    /// Moves what has happened into the trial's record.
+    /// Moves the faults, upgrades and node failures into the trial's record, and computes what the faults cost. Also
+    /// notes there if an upgrade failed, or a fault began only after the load.
     pub(crate) fn describe(&self, trial: &mut Trial) {
         let too_late = self.first_after_the_load(trial);
-        // The shard has recorded the kills of a program's workers.
+        // Append, since the record may already have faults: the shard itself kills the workers of a user's program.
         trial.faults.append(&mut self.done.lock());
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
-        // The shard has recorded them with their latencies, unless its load ended first.
+        // The shard records the upgrades with their latencies, unless its load ended before they were over.
         if trial.upgrades.is_empty() {
             trial.upgrades = self.upgrades();
         }
@@ -244,7 +253,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Names a fault that met no load, and so proves nothing. It waited for an earlier one, or the machine was too busy.
+    /// Returns a message about the first fault that began after the load had ended, and so proves nothing. Such a fault
+    /// waited for an earlier one, or the machine was too busy. Returns `None` if there is none, or the run was stopped.
     fn first_after_the_load(&self, trial: &Trial) -> Option<String> {
         if self.stop.is_cancelled() {
             return None;
@@ -258,7 +268,8 @@ impl<'a> Timeline<'a> {
         ))
     }
 
-    /// Waits until a fault is due and its servers have recovered from the one before. Then injects and undoes it.
+    /// Waits until a fault is due and its servers have recovered from the one before. Then injects and undoes it. Fails
+    /// with `TooLate` if the load ends first.
     async fn inject(
         &self,
         fault: &ScheduledFault,
@@ -268,7 +279,8 @@ impl<'a> Timeline<'a> {
         bar: &TrialBar,
     ) -> Result<(), Cause> {
         let seed = mix(self.seed, clock::nanos(fault.at.0));
-        // The queue is deleted when the trial is over, and then has no leader to find.
+        // The choice of victims is cancelled with the wait: once the trial is over, its queue is deleted and has no
+        // leader to find.
         let due = async {
             plan_clock.until(fault.at.0).await;
             let progress = target.turn.lock().await;
@@ -278,12 +290,14 @@ impl<'a> Timeline<'a> {
         let too_late = Cause::TooLate { kind: fault.action.name(), target: target.set.server().name() };
         let (mut progress, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
         match fault.action.basic_kind() {
+            // Of the faults that hit servers, only an upgrade has no basic kind.
             None => self.upgrade(fault, target, &mut progress, origin, bar).await,
             Some(kind) => self.break_servers(fault, kind, target, &victims?, origin, bar).await,
         }
     }
 
-    /// Brings the servers to the release of this upgrade, and records how that went.
+    /// Brings the servers to the release that `fault` asks for, and records how that went. Does nothing if an earlier
+    /// upgrade of these servers has failed.
     async fn upgrade(
         &self,
         fault: &ScheduledFault,
@@ -322,6 +336,7 @@ impl<'a> Timeline<'a> {
         let names =
             victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
         let spares_some = victims.len() < target.set.members().len();
+        // The record names single members and their role, like the leader, only if the fault spares other members.
         let role = if spares_some { fault.member() } else { None };
         let servers = model::Victim::Servers {
             names: match role {
@@ -342,10 +357,12 @@ impl<'a> Timeline<'a> {
                 self.deaths.lock().push(died);
             }
             _ => {
-                // In a block, so that the time counts from when the servers are broken.
+                // The timeout is made inside an async block, so that it starts only once the servers are broken. A stop
+                // of the run ends the wait early.
                 let wait = async { timeout(wait, self.stop.cancelled()).await };
                 let seed = mix(self.seed, clock::nanos(fault.at.0));
                 match target.set.apply_fault(kind, victims, wait, seed).await {
+                    // A fault that the stop has cut short may not have met any load.
                     Err(Cause::NoEffect(_)) if self.stop.is_cancelled() => {}
                     applied => applied?,
                 }
@@ -424,6 +441,7 @@ impl<'a> Timeline<'a> {
     }
 }
 
+/// Sleeps until the harness's monotonic clock reads `at`.
 async fn sleep_until(at: Nanos) {
     tokio::time::sleep(Duration::from_nanos(at.saturating_sub(clock::now()))).await;
 }

@@ -1,7 +1,8 @@
 //! Changes the release of a subject's servers under load, one member after the other.
 //!
-//! A member that does not serve on the new release is a result and no failure of the run. It gets its old release back,
-//! as an operator would do, so that the trial can still tell what became of the messages.
+//! A member that does not serve on the new release is a result of the trial, called a refusal, and no failure of the
+//! run. The member gets its old release back, as an operator would do, so that the trial can still tell what became of
+//! the messages.
 
 use queuebench_harness::clock::Nanos;
 use queuebench_harness::profile::ScheduledFault;
@@ -29,7 +30,7 @@ pub(super) struct Progress {
 /// The release that one upgrade leads to.
 pub(super) struct Goal {
     release: Release,
-    /// No rollback follows that needs the data in its old format.
+    /// Whether no later rollback needs the data in its old format.
     is_final: bool,
 }
 
@@ -44,8 +45,8 @@ pub(super) struct Upgrading<'a> {
 }
 
 impl Upgrading<'_> {
-    /// The release that `fault` leads to, as one of `all` faults of these servers. `None` after an upgrade that failed:
-    /// the members then have no common release to go on from.
+    /// Returns the release that the upgrade `fault` leads to. `all` has every fault of these servers, including
+    /// `fault`. Returns `None` after an upgrade that failed: the members then have no common release to go on from.
     pub(super) fn release_of(
         &self,
         fault: &ScheduledFault,
@@ -55,6 +56,7 @@ impl Upgrading<'_> {
         if progress.has_failed {
             return Ok(None);
         }
+        // The path has one release for each upgrade, in order of time.
         let path = upgrade_path(&self.set.first_release(), all.iter()).map_err(Cause::Upgrade)?;
         let earlier_upgrades =
             all.iter().filter(|other| other.release().is_some() && other.at.0 < fault.at.0).count();
@@ -62,6 +64,7 @@ impl Upgrading<'_> {
         Ok(Some(Goal { release: release.clone(), is_final: !release.is_undone_by(later) }))
     }
 
+    /// Whether the goal's release is older than the one that the servers run now.
     pub(super) fn is_rollback(&self, goal: &Goal, progress: &Progress) -> bool {
         goal.release.is_older_than(&Release::reported(self.set.server(), self.version(progress)))
     }
@@ -71,8 +74,9 @@ impl Upgrading<'_> {
         progress.current.as_ref().map_or(self.set.members()[0].version(), |(_, version)| version)
     }
 
-    /// Brings each member to the goal's release, with the steps that the server's makers ask for before and after. At the
-    /// first member that does not serve on it, the upgrade ends with a `refusal`.
+    /// Brings each member to the goal's release, with the steps that the server's makers ask for before and after, and
+    /// returns the record of the upgrade. If a member does not serve on the new release, the upgrade ends there, and
+    /// the record's `refusal` says why. Any other failure is an error.
     pub(super) async fn change_to(&self, goal: Goal, progress: &mut Progress) -> Result<Upgrade, Cause> {
         let members = self.set.members();
         let mut upgrade = Upgrade {
@@ -88,7 +92,9 @@ impl Upgrading<'_> {
         let server = self.set.server();
         let from = Release::reported(server, &upgrade.from);
         self.set.until_in_sync().await?;
+        // Some makers want all features of the old release enabled first. One member does that for the whole cluster.
         members[0].enable_features().await?;
+        // Have the old release write the files that a long-running server has, so that the new one must read them.
         server.write_lasting_files(members).await?;
         if let ServerSet::Cluster(cluster) = self.set {
             cluster.prepare_upgrade(&from, &release).await?;
@@ -106,16 +112,20 @@ impl Upgrading<'_> {
         if let ServerSet::Cluster(cluster) = self.set {
             cluster.confirm_upgrade(&from, &release).await?;
         }
+        // Wait until it is safe to enable the features of the new release.
         members[0].await_features().await?;
         members[0].enable_features().await?;
+        // Finalizing rules out a rollback, so it is left out if one follows.
         if is_final {
             server.finalize_upgrade(members).await?;
         }
+        // The restarts have moved the leaders, so each member gets back what it led before.
         server.balance_leaders(members).await?;
-        // A new feature may convert the data, and hold the load up meanwhile.
+        // The last step includes this time, since a new feature may convert the data and hold the load up meanwhile.
         if let Some(last) = upgrade.steps.last_mut() {
             last.end_s = since_s(self.origin);
         }
+        // Make sure that the settings which came with the new release are in effect.
         if release.has_settings() {
             members[0].check_settings(&release).await.map_err(Cause::Upgrade)?;
         }
@@ -123,8 +133,9 @@ impl Upgrading<'_> {
         Ok(upgrade)
     }
 
-    /// Restarts one member on `release`, and adds that step to `upgrade`. If the member does not serve on it, it gets the
-    /// `former` release back, and `upgrade` gets the refusal.
+    /// Restarts member `index` on `release`, and adds that step to the record `upgrade`. If the member does not serve
+    /// on the new release, it is restarted on `former`, and `upgrade.refusal` says what went wrong. `former` is the
+    /// release before this upgrade; `None` means the one that the member was started with.
     async fn upgrade_member(
         &self,
         index: usize,
@@ -133,6 +144,7 @@ impl Upgrading<'_> {
         upgrade: &mut Upgrade,
     ) -> Result<(), Cause> {
         if let ServerSet::Cluster(cluster) = self.set {
+            // Wait until the server's own check says that the cluster can do without this member.
             cluster.until_spare(index).await?;
         }
         let members = self.set.members();
@@ -150,8 +162,8 @@ impl Upgrading<'_> {
         Ok(())
     }
 
-    /// Removes the member whose turn it is from `waiting`. The leader goes last. It is looked up before each step, since a
-    /// step may move it.
+    /// Removes the member to upgrade next from `waiting`, and returns its index; `None` if no member is left. The
+    /// leader goes last, to save elections. It is looked up before each step, since a step may move it.
     async fn take_next(&self, waiting: &mut Vec<usize>) -> Option<usize> {
         let last = match self.set {
             ServerSet::Cluster(cluster) if waiting.len() > 1 => cluster.last_to_upgrade(self.queue).await,
@@ -161,16 +173,19 @@ impl Upgrading<'_> {
         Some(waiting.remove(place))
     }
 
-    /// Restarts a member on a release; `None` is the one that it began with. Returns its version, once it is in sync with
-    /// the others.
+    /// Restarts a member on `release`, or with `None` on the release that it was started with. Returns the version that
+    /// it reports, once it is in sync with the other members.
     async fn restart_on(&self, member: &Running, release: Option<&Release>) -> Result<String, Cause> {
         let version = member.upgrade(release).await?;
         self.set.until_in_sync().await?;
         Ok(version)
     }
 
-    /// Describes why a member does not serve, and gives it the `former` release back. A failure that is not the
-    /// member's own fails the trial.
+    /// Restarts a member that failed on the new release on the `former` one (`None`: the one that it was started with).
+    /// Returns a description of the `failure` with lines of the member's log.
+    ///
+    /// Fails if the member does not serve on the former release either. Also fails, without a restart, if `failure` is
+    /// not the member's own: it neither exited, nor stayed unready, nor stayed out of sync.
     async fn undo(
         &self,
         member: &Running,
@@ -187,7 +202,7 @@ impl Upgrading<'_> {
                     if complaints.is_empty() {
                         format!("it ended with {status}")
                     } else {
-                        // A page of usage may follow those lines.
+                        // Quote the complaints about settings and not the log's end, which may be a page of usage.
                         last_lines = complaints;
                         let advice = "correct the step's `server_settings`, or give it some of its own";
                         format!("it refused a setting, and ended with {status}; {advice}")

@@ -1,6 +1,7 @@
-//! How much of the time the cores were idle.
+//! Measures how much of the time the cores were idle.
 //!
-//! It has samples of its own. The meter's others may lie a second apart, which would mix a phase with its neighbours.
+//! Idle time is sampled more often than the meter's other signals. Their samples may lie a second apart, which would
+//! mix a phase with its neighbours.
 
 use queuebench_harness::clock::{self, Nanos};
 use queuebench_os::cpu::Cores;
@@ -22,7 +23,8 @@ impl IdleTimes {
         }
     }
 
-    /// The idle share between the first and the last sample of that time; `None` if it has fewer than two.
+    /// Returns the share of the time in which the cores were idle, from the first to the last sample between `from` and
+    /// `to`. Returns `None` if there are fewer than two such samples.
     pub(super) fn share(&self, from: Nanos, to: Nanos) -> Option<f64> {
         let mut within = self.0.iter().filter(|(at, _)| (from..=to).contains(at));
         let (first_at, first_s) = within.next()?;

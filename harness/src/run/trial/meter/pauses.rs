@@ -17,12 +17,14 @@ impl PauseClocks {
         Self { groups: Cgroup::own("cpu"), suspended_s: 0.0 }
     }
 
-    /// `None` if the system shows no cgroup.
+    /// Returns the seconds for which CPU quotas have throttled this process's cgroups so far; `None` if the system
+    /// shows no cgroup.
     pub(super) fn throttled_s(&self) -> Option<f64> {
         self.groups.iter().map(|group| group.throttled().as_secs_f64()).reduce(|sum, more| sum + more)
     }
 
-    /// The time in suspends so far. The monotonic clock stands still in one, and the clock since boot does not.
+    /// Returns the seconds for which the machine has been suspended so far. The monotonic clock stands still in a
+    /// suspend, and the clock since boot does not.
     pub(super) fn suspended_s(&mut self) -> f64 {
         // A delay between the readings of the two clocks shortens the gap, so the larger of two gaps counts.
         let gap_s = clock_gap_s().max(clock_gap_s());
@@ -33,7 +35,8 @@ impl PauseClocks {
     }
 }
 
-/// How far the clock since boot is ahead of the monotonic one. In this order, a delay cannot lengthen that.
+/// Returns how far the clock since boot is ahead of the monotonic one. The monotonic clock is read last, so a delay
+/// between the two readings can only shorten the gap.
 fn clock_gap_s() -> f64 {
     since_boot().as_secs_f64() - clock::seconds(clock::now())
 }

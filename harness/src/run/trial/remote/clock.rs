@@ -1,7 +1,8 @@
 //! Compares the clocks of a trial's shards, before its load and while it lasts.
 //!
-//! The runner pings every agent, and every agent pings that of the first shard. The second way is mostly far shorter. The
-//! first remains where the shards cannot reach each other.
+//! A reading is one such comparison of all clocks. The runner pings the agent on every shard's machine, and every agent
+//! pings the first shard's agent on a UDP port. The way between the agents is mostly far shorter, and so more exact.
+//! The runner's pings serve where the shards cannot reach each other.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -45,11 +46,13 @@ struct State {
 }
 
 impl ClockWatch {
-    /// Has the first shard's agent open its port for the others, and begins to follow the clocks. Needs at least one link.
+    /// Has the first shard's agent open its port for the others, and begins to follow the clocks. Needs at least one
+    /// link.
     pub(super) async fn start(links: &[Arc<Link>]) -> anyhow::Result<Self> {
         let first = Arc::clone(&links[0]);
         let port = match first.ask_about_clock(Question::OpenPort(rand::random())).await?.0 {
             Answer::Opened(port) => Some(port),
+            // Without a port, the clocks are compared only through the runner.
             _ => None,
         };
         let state =
@@ -58,7 +61,8 @@ impl ClockWatch {
         Ok(Self { state, first, task })
     }
 
-    /// Takes a reading, and tells the shards its offsets.
+    /// Takes a reading, tells the shards its offsets, and returns it. A reading that is far less exact than the last
+    /// one is repeated once.
     pub(super) async fn update(&self) -> anyhow::Result<Reading> {
         let mut state = self.state.lock().await;
         let mut reading = read(&state.links, state.port.as_ref(), PINGS).await?;
@@ -70,7 +74,8 @@ impl ClockWatch {
         Ok(reading)
     }
 
-    /// Takes the last reading, after the last message has arrived.
+    /// Takes the last reading, and returns by how much any latency of the trial may be off. Call it after the last
+    /// message has arrived.
     pub(super) async fn finish(self) -> anyhow::Result<Uncertainty> {
         self.task.abort();
         let reading = self.update().await?;
@@ -89,6 +94,7 @@ impl Drop for ClockWatch {
 }
 
 impl State {
+    /// Sends every shard the clock offsets of all shards.
     fn announce(&self, reading: &Reading) {
         let offsets_ns = reading.offsets_ns();
         for link in &self.links {
@@ -97,12 +103,14 @@ impl State {
     }
 }
 
-/// Takes a reading every few seconds, and tells the shards its offsets. It ends when a machine is lost, which fails the trial by itself.
+/// Takes a reading every few seconds, and tells the shards its offsets unless it is too inexact. Ends when a machine is
+/// lost, which fails the trial by itself.
 async fn follow_drift(state: Arc<Mutex<State>>) {
     loop {
         sleep(READING_INTERVAL).await;
         let mut state = state.lock().await;
-        // Each ping of a pod passes through the API server.
+        // The runner's pings are costly, since each ping of a pod passes through the API server. One is enough while
+        // the shards reach each other.
         let pings = if state.readings.needs_runner() { PINGS_UNDER_LOAD } else { 1..=1 };
         let Ok(reading) = read(&state.links, state.port.as_ref(), pings).await else { return };
         if state.readings.push_unless_vague(&reading) {
@@ -111,12 +119,13 @@ async fn follow_drift(state: Arc<Mutex<State>>) {
     }
 }
 
-/// A reading that is good enough to start the shards together.
+/// Takes a reading with the runner's pings alone, which is exact enough to start the shards together.
 pub(super) async fn read_through_runner(links: &[Arc<Link>]) -> anyhow::Result<Reading> {
     read(links, None, PINGS).await
 }
 
-/// Reads the clocks of all shards at once. With the first shard's `port`, they also ping that.
+/// Reads the clocks of all shards at once. `pings` is the least and the most pings of each agent by the runner. If the
+/// first shard's `port` is given, the other agents also ping that port.
 async fn read(
     links: &[Arc<Link>],
     port: Option<&Port>,
@@ -132,7 +141,8 @@ async fn read(
     Ok(Reading(try_join_all(tasks).await?))
 }
 
-/// Compares the clock of the shard with this index with the runner's, and with the first shard's if it reaches that `port`.
+/// Compares the clock of the shard with this index with the runner's, and with the first shard's if it reaches that
+/// `port`.
 async fn read_shard(
     link: Arc<Link>,
     index: usize,
@@ -141,6 +151,7 @@ async fn read_shard(
 ) -> anyhow::Result<Bounds> {
     let to_runner = ping(&link, pings).await?;
     let to_first = match port {
+        // The first shard's offset to itself is exactly 0.
         _ if index == 0 => Some(Offset::default()),
         Some(port) => offset_to_peer(&link, port).await?,
         None => None,
@@ -148,7 +159,8 @@ async fn read_shard(
     Ok(Bounds { to_runner, to_first })
 }
 
-/// The agent's clock minus the runner's. It takes the least number of `pings`, and more of them while there is time.
+/// Returns bounds on the agent's clock minus the runner's. Sends at least the start of the range `pings`, and goes on
+/// up to its end until `PING_TIME` has passed.
 async fn ping(link: &Link, pings: RangeInclusive<u32>) -> anyhow::Result<Offset> {
     let begun = Instant::now();
     let mut offsets = Vec::new();
@@ -164,9 +176,11 @@ async fn ping(link: &Link, pings: RangeInclusive<u32>) -> anyhow::Result<Offset>
     offsets.into_iter().reduce(Offset::narrowed).context("no ping was sent")
 }
 
-/// The agent's clock minus that of the agent at `port`.
+/// Has the agent ping another agent at `port`. Returns bounds on the first agent's clock minus the other's; `None` if
+/// the port was not reached.
 async fn offset_to_peer(link: &Link, port: Port) -> anyhow::Result<Option<Offset>> {
     Ok(match link.ask_about_clock(Question::PingPeer(port)).await?.0 {
+        // The agent reports the peer's clock minus its own, so the sign is turned.
         Answer::Peer(of_peer) => Some(Offset::default().minus(of_peer)),
         _ => None,
     })

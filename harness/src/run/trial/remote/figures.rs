@@ -14,14 +14,16 @@ const TOLERATED_SHARE: f64 = 0.1;
 /// A shard that stands still for more than this share of a phase moves its p99.
 const THROTTLED_SHARE_MAX: f64 = 0.01;
 
-/// Adds the CPU use of one machine. Returns a warning for each measured phase in which it was throttled.
+/// Adds the CPU use of one machine to the harness's in each window of the trial. Blames the load generator for each
+/// measured phase in which the machine was throttled, and returns a warning for each.
 pub(super) fn add_cpu(trial: &mut Trial, cpu: &CpuUse, machine: &str) -> Vec<String> {
-    // A load of one window may end before that window does.
+    // No figures mean that the system hides them, except in a load of one window, which may end before that window
+    // does.
     if cpu.cores.is_empty() && trial.series.windows.len() > 1 {
         trial.not_measured.add(Gauge::HarnessCpuSeries, Obstacle::System);
     }
     if trial.not_measured.has(Gauge::HarnessCpuSeries) {
-        // The sum of the other machines would pass for the whole.
+        // One machine's figures are missing, and the sum of the other machines would pass for the whole.
         for window in &mut trial.series.windows {
             window.harness_cpu_cores = None;
         }
@@ -65,7 +67,8 @@ pub(super) fn add_clocks(trial: &mut Trial, uncertainty: Uncertainty, tolerance:
     }
 }
 
-/// Says how uncertain the subject's end-to-end latencies are, if several clocks timed them.
+/// Returns the warnings that say how uncertain the subject's end-to-end latencies are, if several clocks timed them:
+/// one for the phases within the tolerance, and one for those above it.
 pub(crate) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
     let (above, within): (Vec<_>, Vec<_>) =
         subject.phases().filter(|phase| phase.measured).partition(|phase| phase.clocks.is_above_tolerance);

@@ -1,8 +1,8 @@
 //! Frames on the stream between runner and agent.
 //!
 //! `kubectl exec` can cut its output short and still exit with 0, so nothing is concluded from the end of a stream. A
-//! frame has two lengths and a checksum, then a JSON message and a body of bytes. The frame's number seeds the checksum,
-//! so a missing frame shows too.
+//! frame has two lengths and a checksum, then a JSON message and a body of bytes. The frame's number seeds the
+//! checksum, so a missing frame shows too.
 
 use std::io::{Error, ErrorKind, Result};
 
@@ -22,6 +22,7 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
+    /// Returns the bytes of the stream's next frame, which carries `message` and `body`.
     pub(crate) fn encode(&mut self, message: &impl Serialize, body: &[u8]) -> Result<Vec<u8>> {
         let message = serde_json::to_vec(message)?;
         let mut frame = vec![0; CHECKSUM_BYTES];
@@ -53,7 +54,8 @@ impl Decoder {
         self.unread.ends_with(text.as_bytes())
     }
 
-    /// The next message and its body, once the whole frame is there.
+    /// Takes the next frame from the bytes fed so far, and returns its message and body. Returns `None` while the frame
+    /// is incomplete. Fails if the frame is damaged, or an earlier one is missing.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self) -> Result<Option<(T, Bytes)>> {
         let Some(mut header) = self.unread.get(..HEADER_BYTES) else { return Ok(None) };
         let checksum = header.get_u64();

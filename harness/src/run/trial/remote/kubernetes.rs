@@ -13,7 +13,7 @@ use crate::run::experiment::placement::manifest::CONTAINER;
 use crate::ui::Ui;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Why a container may wait that more waiting does not mend.
+/// The reasons for which a container waits that more waiting does not mend.
 const HOPELESS: [&str; 5] = [
     "ErrImageNeverPull",
     "ImagePullBackOff",
@@ -28,6 +28,7 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// Creates the Job that `manifest` describes.
     pub(super) async fn create(kubectl: &Kubectl, manifest: &Value) -> anyhow::Result<Self> {
         // Context and namespace are fixed here, because the user may switch them during the run.
         let mut kubectl = kubectl.clone();
@@ -39,7 +40,7 @@ impl Job {
         Ok(Self { kubectl, name: text(&job["metadata"]["name"]).to_owned() })
     }
 
-    /// The Job of an earlier runner. It must still have a pod.
+    /// Finds the Job that an earlier runner has created. Fails unless its first pod is still running.
     pub(super) async fn find(kubectl: &Kubectl, name: &str) -> anyhow::Result<Self> {
         let job = Self { kubectl: kubectl.clone(), name: name.to_owned() };
         let is_running =
@@ -66,7 +67,8 @@ impl Job {
             .map(drop)
     }
 
-    /// Waits for the pods of these shards. Returns each one's name, and the command that starts its agent.
+    /// Waits until the pods of `shards` run. Returns each pod's name, and the command that starts its agent. Fails if a
+    /// pod cannot run, or is not running by `deadline`.
     pub(super) async fn agents(
         &self,
         shards: &[u16],
@@ -106,7 +108,7 @@ impl Job {
                     "{late} of {all} pods of {self} did not start within the --start-timeout; {first}{warning}"
                 );
             }
-            // A quota may have room again in a moment, so this is no reason to give up.
+            // A missing pod may have been refused by a quota, which may have room again in a moment. So only warn.
             if !has_warned
                 && shards.iter().any(|shard| pod_of(&list, *shard).is_none())
                 && let Some(refusal) = self.last_warning().await
@@ -118,7 +120,8 @@ impl Job {
         }
     }
 
-    /// The Job's latest warning. Only its events tell that a quota or a policy refused its pods.
+    /// Returns the Job's latest warning event; `None` if it has none, or the events cannot be read. Only these events
+    /// tell that a quota or a policy refused the Job's pods.
     async fn last_warning(&self) -> Option<String> {
         let about = format!("--field-selector=involvedObject.name={},type=Warning", self.name);
         let events = self.kubectl.json(&["get", "events", &about], None).await.ok()?;
@@ -146,6 +149,7 @@ fn pod_of(list: &Value, shard: u16) -> Option<&Value> {
         .max_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]))
 }
 
+/// Returns the shard that a pod runs, which is the pod's index in its Job.
 fn shard_of(pod: &Value) -> Option<u16> {
     text(&pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"]).parse().ok()
 }

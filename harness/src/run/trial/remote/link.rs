@@ -1,4 +1,5 @@
-//! The runner's end of the stream to one agent.
+//! The runner's end of the stream to one agent. An agent is the process on another machine that the runner starts
+//! through `ssh` or `kubectl exec`, and that carries out the runner's requests there.
 
 use std::io::{Read as _, Write as _};
 use std::os::fd::AsFd as _;
@@ -60,7 +61,8 @@ struct State {
 }
 
 impl Link {
-    /// Runs `command`, whose input and output are an agent's.
+    /// Runs `command`, which starts an agent and carries its input and output. Returns the link once the agent answers.
+    /// `name` is what messages call the machine.
     pub(super) async fn open(name: String, mut command: Command) -> anyhow::Result<Arc<Self>> {
         // In a group of its own, Ctrl-C does not break the stream that the orderly stop needs.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
@@ -83,6 +85,7 @@ impl Link {
             state,
             _task,
         };
+        // `Flush` has no effect yet, and its answer shows that the agent runs.
         if link.ask(Request::Flush).await.is_err() {
             bail!("cannot start queuebench on {}: {}", link.name, link.why_ended());
         }
@@ -93,21 +96,24 @@ impl Link {
         &self.name
     }
 
+    /// Whether the stream is still open, and the agent has not announced that it is leaving.
     pub(super) fn is_usable(&self) -> bool {
         !self.state.closing.is_cancelled() && !self.state.is_leaving.load(Ordering::Relaxed)
     }
 
-    /// Cancelling this ends the stream, and so the agent and its shard.
+    /// Returns a token whose cancellation ends the stream, and so the agent and its shard.
     pub(super) fn closing(&self) -> CancellationToken {
         self.state.closing.clone()
     }
 
+    /// Ends the stream, and waits until the task that owns the `ssh` or `kubectl` process has ended.
     pub(super) async fn close(&self) {
         self.state.closing.cancel();
         self.requests.closed().await;
     }
 
-    /// Sends a request without waiting. A stream that takes no more is closed, which the reader of replies learns.
+    /// Sends a request without waiting. If the request cannot be queued, the link is closed, and whoever waits for a
+    /// reply gets an error.
     pub(super) fn tell(&self, request: Request) {
         if self.requests.try_send((request, Vec::new())).is_err() {
             self.state.closing.cancel();
@@ -129,7 +135,8 @@ impl Link {
         }
     }
 
-    /// Asks the agent about clocks. This works beside any other request, and may be cancelled.
+    /// Asks the agent about clocks. Returns the answer, with our clock when the question left and when the answer
+    /// arrived. This works beside any other request, and may be cancelled.
     pub(super) async fn ask_about_clock(&self, question: Question) -> anyhow::Result<Timed> {
         let mut answers = self.clock_answers.lock().await;
         let sent = clock::now();
@@ -137,7 +144,7 @@ impl Link {
         loop {
             let (answer, [asked, answered]) =
                 self.in_time(answers.recv()).await?.ok_or_else(|| self.lost())?;
-            // Nobody waits for the answer to an earlier question.
+            // Skip the answers to earlier questions, whose callers were cancelled.
             if asked == sent {
                 return Ok((answer, [asked, answered]));
             }
@@ -170,12 +177,15 @@ impl Link {
         for file in files {
             self.upload_file(&file, limit).await?;
         }
+        // The agent answers when it has stored all chunks.
         self.ask(Request::Flush).await?;
         close_if_unfinished.disarm();
         uploaded.push((path, limit));
         Ok(())
     }
 
+    /// Sends the first `limit` bytes of a file in chunks. An empty file gets one empty chunk, so that the agent creates
+    /// it.
     async fn upload_file(&self, path: &Path, limit: u64) -> anyhow::Result<()> {
         let mut source = std::fs::File::open(path).with_context(|| cannot_read(path))?.take(limit);
         let mut offset = 0;
@@ -197,8 +207,8 @@ impl Link {
         Ok(())
     }
 
-    /// Copies a file of the agent's into `folder`, and returns whether the agent has it. An earlier copy stays until the new
-    /// one is whole.
+    /// Copies a file of the agent's into `folder`, and returns whether the agent has it. An earlier copy stays until
+    /// the new one is whole.
     pub(super) async fn download_if_there(&self, name: &str, folder: &Path) -> anyhow::Result<bool> {
         let cannot_write = || format!("cannot write {name} in {}", folder.display());
         std::fs::create_dir_all(folder).with_context(cannot_write)?;
@@ -229,7 +239,7 @@ impl Link {
         self.in_time(self.requests.send((request, body))).await?.map_err(|_| self.lost())
     }
 
-    /// Closes the stream if `work` takes longer than a living agent would need.
+    /// Awaits `work`. If that takes longer than a living agent would need, closes the stream and fails.
     async fn in_time<T>(&self, work: impl Future<Output = T>) -> anyhow::Result<T> {
         timeout(ANSWER_LIMIT, work).await.map_err(|_| {
             self.state.closing.cancel();
@@ -250,7 +260,8 @@ fn cannot_read(path: &Path) -> String {
     format!("cannot read {}", path.display())
 }
 
-/// As for the messages of a service, hidden files and further folders are left out.
+/// Lists the files directly in `folder`. Hidden files and subfolders are left out, as they are when a folder supplies
+/// the messages for a service.
 fn files_in(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(folder)?.flatten();
     let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
@@ -276,7 +287,7 @@ impl Stream {
         let mut output = BufReader::new(output);
         let mut reason = tokio::select! {
             Err(error) = self.read(&mut output) => error.to_string(),
-            // After a failed write, the reader finds the cause.
+            // Writing ends without an error when the link is dropped. After a failed write, `read` finds the cause.
             Ok(()) = write(input, &mut requests) => return,
             () = self.state.closing.cancelled() => "its stream was closed".to_owned(),
         };
@@ -292,7 +303,8 @@ impl Stream {
         let _ = self.state.end.set(reason);
     }
 
-    /// Passes each of the agent's frames to whoever waits for its kind. It returns only with the error that ends the stream.
+    /// Passes each of the agent's frames to whoever waits for its kind. It returns only with the error that ends the
+    /// stream.
     async fn read(&self, output: &mut BufReader<ChildStdout>) -> anyhow::Result<()> {
         let greeted = timeout(GREETING_LIMIT, greeting(output)).await;
         greeted.with_context(|| format!("no answer within {GREETING_LIMIT:?}"))??;
@@ -319,7 +331,8 @@ impl Stream {
     }
 }
 
-/// Checks the agent's version. A login script may print other text first.
+/// Reads up to the agent's greeting, and fails unless that names this program's version. A login script may print other
+/// text first.
 async fn greeting(output: &mut BufReader<ChildStdout>) -> anyhow::Result<()> {
     let mut lines = output.take(CHUNK_BYTES).split(b'\n');
     while let Some(line) = lines.next_segment().await? {
@@ -331,8 +344,9 @@ async fn greeting(output: &mut BufReader<ChildStdout>) -> anyhow::Result<()> {
     bail!("no agent of version {VERSION} answered")
 }
 
-/// Starts a shell that writes the last word when its own input ends, as it does with this process, even after SIGKILL. Dropping
-/// the result kills the shell first.
+/// Starts a shell that writes `LAST_WORD` to the agent's `stream` when this process ends, even by SIGKILL. The agent
+/// can thus tell a dead runner from a broken network. The shell notices the end because its own input closes. Dropping
+/// the result kills the shell before it writes.
 fn leave_last_word(stream: &ChildStdin) -> std::io::Result<Child> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"read -r line; printf %s "$0""#, LAST_WORD]);
@@ -345,7 +359,7 @@ async fn write(
     mut input: ChildStdin,
     requests: &mut mpsc::Receiver<(Request, Vec<u8>)>,
 ) -> std::io::Result<()> {
-    // Without it, a whole command only waits longer for a runner that was killed.
+    // If the shell does not start, a remote command only waits longer for a runner that was killed.
     let _last_word = leave_last_word(&input).ok();
     let mut encoder = Encoder::default();
     let mut heartbeat = interval(HEARTBEAT);

@@ -130,11 +130,13 @@ pub(crate) struct Target {
     pub(crate) queue: String,
 }
 
+/// Serializes a subject's request as a tuple, which `read_request` reads.
 fn write_request<S: Serializer>(request: &SubjectRequest, serializer: S) -> Result<S::Ok, S::Error> {
     let SubjectRequest { name, backend, durability, overrides } = request;
     (name, backend, durability, overrides).serialize(serializer)
 }
 
+/// Reads the tuple of `write_request`, and finds the backend again from its name and the request's settings.
 fn read_request<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SubjectRequest, D::Error> {
     let (name, backend, durability, overrides): (_, String, _, _) = Deserialize::deserialize(deserializer)?;
     let backend = Backend::with_settings(&backend, &overrides).map_err(D::Error::custom)?;
@@ -155,6 +157,8 @@ pub(crate) struct Probed {
 }
 
 impl Probed {
+    /// Copies what the agent found into the subject's record. A subject with servers is marked as external, since a run
+    /// on other machines starts no servers.
     pub(crate) fn describe(self, subject: &mut Subject) {
         subject.settings = self.settings;
         subject.load_platform = self.load_platform;

@@ -1,4 +1,7 @@
 //! One trial on other machines: starts its shards, measures their clocks and fetches their results.
+//!
+//! The runner talks to an agent on each machine, over a link. A segment is a series of phases without a pause, which
+//! all shards begin at the same time.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -43,8 +46,8 @@ pub(crate) struct RemoteTrial {
 }
 
 impl Machines {
-    /// Readies one machine for each shard of a trial: sends it the profile's files, and reads its clock. `subject` has the
-    /// name of the trial's queue too; a calibration has neither.
+    /// Readies one machine for each shard of a trial: sends it the profile's files, and reads its clock. `subject` is
+    /// the subject's request and the name of the trial's queue; a calibration passes `None`.
     pub(crate) async fn prepare(
         &self,
         spec: &ShardSpec,
@@ -93,7 +96,7 @@ impl RemoteTrial {
         let offset_ns = offsets_ns[index];
         let start = Start { spec: self.specs[index].clone(), shard, target: self.target.clone(), offsets_ns };
         link.tell(Request::Start(Box::new(start)));
-        // A shard that nobody listens to must not go on.
+        // If the listener is dropped before the shard has ended, this guard closes the link, which ends the shard.
         let close_if_unheard = link.closing().drop_guard();
         let listener = AbortOnDropHandle::new(tokio::spawn(async move {
             let ended = listen(&link, index, offset_ns, &events).await;
@@ -104,12 +107,15 @@ impl RemoteTrial {
         RemoteShard { trial: self, index, out: out.join(index.to_string()), listener, cpu: None }
     }
 
-    /// Measures the clocks before an order goes out, and moves a segment's start to when all shards will have heard of it.
+    /// Measures the clocks before an order goes out. Returns an order to begin with its start moved to a time at which
+    /// all shards will have heard of it. Returns an order to end unchanged, after the last reading of the clocks.
     pub(crate) async fn synchronise(&self, order: Order) -> anyhow::Result<Order> {
         let Order::Begin { phase, .. } = order else {
             self.end_watch().await?;
             return Ok(order);
         };
+        // A latency from one shard's clock to another's needs exact offsets throughout the trial. Otherwise one rough
+        // reading is enough to start the shards together.
         let reading = if self.crosses_clocks {
             let watch = match self.watch.take() {
                 Some(watch) => watch,
@@ -133,12 +139,12 @@ impl RemoteTrial {
         Ok(())
     }
 
-    /// Adds what is known of the machines and their clocks to the merged results.
+    /// Adds the machines' CPU use and the uncertainty of their clocks to the merged results.
     pub(crate) async fn complete(&self, finished: &mut Finished) -> anyhow::Result<()> {
         for (link, cpu) in self.links.iter().zip(self.cpu.take()) {
             finished.warnings.extend(figures::add_cpu(&mut finished.result.trial, &cpu, link.name()));
         }
-        // An interrupted trial got no order to end.
+        // The order to end normally ends the watch of the clocks, but an interrupted trial got no such order.
         self.end_watch().await?;
         if let Some(uncertainty) = self.uncertainty.get() {
             figures::add_clocks(&mut finished.result.trial, uncertainty, self.tolerance);
@@ -147,7 +153,8 @@ impl RemoteTrial {
     }
 }
 
-/// Forwards a shard's events, with times on the runner's clock.
+/// Forwards a shard's events until the shard ends, and returns its CPU use. The load's start time is moved to the
+/// runner's clock, of which the shard's is `offset_ns` ahead. Fails if the shard fails or its machine is lost.
 async fn listen(
     link: &Link,
     index: usize,
@@ -198,13 +205,15 @@ impl RemoteShard<'_> {
         self.link().tell(Request::Stop);
     }
 
-    /// How the shard ended. Call it once, after its last event.
+    /// Waits for the shard to end, and keeps its CPU use. Fails if the shard failed or its machine was lost. Call it
+    /// once, after its last event.
     pub(crate) async fn wait(&mut self) -> anyhow::Result<()> {
         self.cpu = Some((&mut self.listener).await??);
         Ok(())
     }
 
-    /// Fetches the results, and returns their folder. Call it in the order of the shards.
+    /// Downloads the shard's results, and returns their folder. Call it in the order of the shards, since it also
+    /// appends the shard's CPU use to the trial's list.
     pub(crate) async fn results(self) -> anyhow::Result<PathBuf> {
         for name in [RECORD_FILE, HISTOGRAMS_FILE] {
             self.link().download(name, &self.out).await?;

@@ -1,8 +1,9 @@
-//! With one shard, the whole command runs on the other machine, as it would here. The runner prints what it says, and keeps a copy of
-//! its folder.
+//! With one shard, the whole command runs on the other machine, as it would here. The runner prints the command's
+//! output, and keeps a copy of its folder.
 //!
 //! That command outlives a stream that breaks. The runner then starts another agent, and goes on where it was. If the
-//! runner is gone, the command's folder stays: `queuebench fetch` takes the runner's place, and `queuebench stop` ends the load.
+//! runner is gone, the command's folder stays: `queuebench fetch` takes the runner's place, and `queuebench stop` ends
+//! the load. A runner that follows a run which it did not start is a guest.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,8 +52,8 @@ enum NotFound {
 }
 
 impl Machines {
-    /// Sends the command and its files to the other machine, and follows it to its end. `None` if it was stopped before it
-    /// had a folder.
+    /// Sends the command and its files to the other machine, follows it to its end, and returns its report. Returns
+    /// `None` if the run was stopped before it had a folder.
     pub(crate) async fn run_whole(
         &self,
         whole: WholeCommand,
@@ -84,19 +85,21 @@ impl Machines {
         let mut stop_words = self.words_of("stop");
         stop_words.push("--reason=its runner was killed".to_owned());
         let _watchdog = Watchdog::start(&stop_words);
-        // The run may start although the answer is lost.
+        // Keep the Job from here on: the run may start even if the answer to the launch is lost.
         self.keeps_run.set(true);
         self.follow(link, Request::Launch(Box::new(command)), out).await
     }
 
-    /// Takes the place of the runner that started the run. It waits for the run's end.
+    /// Follows a run that another runner has started to its end, copies its folder into `out`, and returns its report.
+    /// Returns `None` if this process is interrupted first.
     pub(crate) async fn fetch(&self, out: &Path) -> anyhow::Result<Option<RunReport>> {
         check_writable(out)?;
         self.rejoin().await?;
         self.follow(self.links().await?.swap_remove(0), self.request_to_follow(), out).await
     }
 
-    /// Stops the run of another runner, and waits until it has removed its topics. Its folder stays.
+    /// Stops the run of another runner, and waits until the run has ended and removed its topics. Its folder stays.
+    /// Returns a message for the user.
     pub(crate) async fn stop_run(&self, reason: String) -> anyhow::Result<String> {
         self.rejoin().await?;
         let link = self.links().await?.swap_remove(0);
@@ -125,6 +128,7 @@ impl Machines {
     }
 
     /// Follows the command to its end, and returns its report. The request `first` launches the command or finds it.
+    /// Returns `None` if Ctrl-C ends a guest, or stops the command before it has begun a run.
     async fn follow(&self, link: Arc<Link>, first: Request, out: &Path) -> anyhow::Result<Option<RunReport>> {
         let is_launch = matches!(first, Request::Launch(_));
         let (link, folder) = match folder_of(link.ask(first).await) {
@@ -138,6 +142,7 @@ impl Machines {
             Ok(ending) => followed.report(ending),
             // Ctrl-C ends only the guest, and the run goes on.
             Err(_) if self.is_guest.get() && self.stop.is_cancelled() => Ok(None),
+            // This runner started the run and cannot follow it any further, so it stops the load.
             Err(error) if self.keeps_run.get() && !self.is_guest.get() => {
                 followed.link.tell(Request::StopCommand { reason: "its runner has failed".to_owned() });
                 // The answer shows that the request has arrived.
@@ -148,8 +153,8 @@ impl Machines {
         }
     }
 
-    /// Tries to reach the command again, after its link was `lost` with this error. Returns the new link and the command's
-    /// folder.
+    /// Tries to reach the command again, after its link broke with the error `lost`. Returns the new link and the
+    /// command's folder. Fails if the command is gone, the time is up, or the user interrupts.
     async fn reconnect(&self, lost: anyhow::Error, out: &Path) -> anyhow::Result<(Arc<Link>, PathBuf)> {
         let Self { ui, stop, placement, .. } = self;
         let limit = placement.return_limit();
@@ -158,6 +163,7 @@ impl Machines {
             Span(limit),
             self.ways_back(out)
         ));
+        // The served backlogs would be stale while no new values arrive.
         if let Some(metrics) = ui.metrics() {
             metrics.forget_backlogs();
         }
@@ -196,7 +202,8 @@ impl Machines {
         }
     }
 
-    /// The arguments of `stop` or `fetch` for this run. They depend neither on the current folder nor on kubectl's defaults.
+    /// Returns the arguments of `queuebench stop` or `queuebench fetch`, as `verb` says, for this run. They depend
+    /// neither on the current folder nor on kubectl's defaults.
     fn words_of(&self, verb: &str) -> Vec<String> {
         let placement = &self.placement;
         let mut words = vec![verb.to_owned(), placement.name.clone()];
@@ -230,7 +237,7 @@ impl Machines {
         format!("queuebench {}", words.join(" "))
     }
 
-    /// Tells the user how to stop and fetch the run if this process is gone.
+    /// Returns the text that tells the user how to stop and fetch the run if this process is gone.
     fn ways_back(&self, out: &Path) -> String {
         let stop = self.command_line("stop");
         let fetch = self.command_line("fetch");
@@ -250,12 +257,14 @@ fn check_writable(out: &Path) -> anyhow::Result<()> {
     written.map(drop).with_context(|| format!("cannot write in {}", out.display()))
 }
 
+/// Takes the command's folder from the agent's answer to `Launch` or `Follow`.
 fn folder_of(answer: anyhow::Result<Reply>) -> anyhow::Result<PathBuf> {
     let Reply::Following(folder) = answer? else { bail!("the agent answered out of turn") };
     Ok(folder)
 }
 
-/// Asks how the command stands, of whose output the runner has seen `heard` bytes. `None` if another runner has fetched the run.
+/// Asks the agent for the command's state, with its output after the first `heard` bytes. Returns `None` if another
+/// runner has fetched the run.
 async fn look(link: &Link, heard: u64) -> anyhow::Result<Option<State>> {
     match link.ask(Request::Look { heard }).await? {
         Reply::State(state) => Ok(Some(*state)),
@@ -265,13 +274,15 @@ async fn look(link: &Link, heard: u64) -> anyhow::Result<Option<State>> {
 }
 
 impl Followed<'_> {
-    /// Looks at the command a few times a second until it ends. It passes Ctrl-C on, and replaces a link that breaks.
+    /// Polls the command a few times a second until it ends, and returns how it ended. Passes Ctrl-C on to the command,
+    /// unless this runner is a guest, and replaces a link that breaks.
     async fn until_end(&mut self) -> anyhow::Result<Ending> {
         let mut stop_deadline = None;
         loop {
             if self.machines.stop.is_cancelled() {
                 ensure!(!self.machines.is_guest.get(), "interrupted");
-                // A link that replaces this one must pass it on too.
+                // The request is repeated in every turn, so that it is also sent over a link that replaces a broken
+                // one.
                 self.link.tell(Request::StopCommand { reason: "its runner was interrupted".to_owned() });
                 let deadline = *stop_deadline.get_or_insert_with(|| Instant::now() + STOP_LIMIT);
                 if Instant::now() > deadline {
@@ -292,7 +303,8 @@ impl Followed<'_> {
         }
     }
 
-    /// Passes on what is new. Returns the command's ending once all its output and files are here.
+    /// Polls the command once: prints its new output, updates the served metrics and copies its changed files. Returns
+    /// how the command ended once all its output and files are here, and `None` until then.
     async fn look(&mut self) -> anyhow::Result<Option<Ending>> {
         let Some(State { said, heard, run, metrics, ending }) = look(&self.link, self.heard).await? else {
             self.machines.keeps_run.set(false);
@@ -301,6 +313,7 @@ impl Followed<'_> {
         if let (Some(served), Some(values)) = (self.machines.ui.metrics(), metrics) {
             served.replace(serde_json::from_str(&values).context("cannot read the command's metrics")?);
         }
+        // The output names paths on the other machine, and the user needs those of the local copy.
         let there = self.folder.join(OUT_FOLDER).display().to_string();
         for line in said.lines() {
             self.machines.ui.say(&line.replace(&there, &self.out.display().to_string()));
@@ -313,7 +326,8 @@ impl Followed<'_> {
         Ok(if is_complete { ending } else { None })
     }
 
-    /// Turns the command's ending into what a local run returns, with the copy of its folder.
+    /// Turns the command's ending into what a local run returns, with the copy of its folder. Returns `None` if the
+    /// user stopped the command before it had begun a run.
     fn report(self, ending: Ending) -> anyhow::Result<Option<RunReport>> {
         let machine = self.link.name();
         let is_stopped_here = self.machines.stop.is_cancelled();

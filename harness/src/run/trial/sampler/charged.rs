@@ -1,4 +1,5 @@
-//! The bytes that the kernel has charged a server's processes for their writes. They tell the server from its neighbours.
+//! The bytes that the kernel has charged a server's processes for their writes. These counts separate the server's
+//! writes from those of other processes on the same disk.
 //!
 //! When a process reaps a child, the kernel adds the child's counters to its own. So a plain sum counts twice what a
 //! connection of PostgreSQL or a log rewrite of Redis wrote.
@@ -10,11 +11,11 @@ use queuebench_os::process::{self, Process};
 /// Running totals in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
-    /// The pages that it made dirty. A large page counts whole, however little of it changed.
+    /// The pages that the process made dirty. A large page counts whole, however little of it changed.
     pub(super) charged: u64,
-    /// The dirty pages of files that it deleted.
+    /// The dirty pages of files that the process deleted.
     pub(super) cancelled: u64,
-    /// What it passed to `write`, also for sockets.
+    /// What the process passed to `write`, also for sockets.
     pub(super) passed: u64,
 }
 
@@ -35,7 +36,8 @@ impl Counters {
         self.field_by_field(earlier, u64::saturating_sub)
     }
 
-    /// The least that the disk has to take.
+    /// Returns a lower bound on the bytes that reach the disk. `charged` overstates them by large pages and `passed` by
+    /// sockets, so the smaller one counts, less the pages of deleted files.
     pub(super) fn least_bytes(self) -> u64 {
         self.charged.min(self.passed).saturating_sub(self.cancelled)
     }
@@ -46,18 +48,20 @@ impl Counters {
 pub(super) struct Reading {
     pid: i32,
     parent: i32,
-    /// `None` if we may not read them.
+    /// `None` if we may not read the process's counters.
     counters: Option<Counters>,
 }
 
 impl Reading {
-    /// `None` for a process that is ending: the kernel then refuses its counters to all but root.
+    /// Reads the write counters of a process. Returns `None` for a process that is ending: the kernel then refuses its
+    /// counters to all but root, which must not pass for a lack of permission.
     pub(super) fn of_process(found: &Process) -> Option<Self> {
         let counters = process::writes(found.pid).map(|writes| Counters {
             charged: writes.dirtied,
             cancelled: writes.cancelled,
             passed: writes.passed,
         });
+        // A process that is gone, or has given up its memory, is ending.
         if counters.is_none() && process::by_pid(found.pid).is_none_or(|now| now.resident_bytes == 0) {
             return None;
         }
@@ -73,7 +77,7 @@ struct Writer {
     last: Counters,
     /// The part of `last` that has been counted for its children.
     of_children: Counters,
-    /// The rest of `last`.
+    /// The part of `last` that the process wrote itself.
     own: Counters,
 }
 
@@ -84,7 +88,9 @@ pub(super) struct ChargedWrites {
 }
 
 impl ChargedWrites {
-    /// The sum of all processes seen so far; `None` if one of `readings` was refused.
+    /// Takes in new `readings`, and returns the sum of the writes of all processes seen so far, including ended ones.
+    /// Returns `None` if the kernel refused the counters of any process. `exists` tells whether a process id is still
+    /// in use.
     pub(super) fn total(&mut self, readings: &[Reading], exists: impl Fn(i32) -> bool) -> Option<Counters> {
         for reading in readings {
             let last = reading.counters?;
@@ -95,6 +101,7 @@ impl ChargedWrites {
         let all_ended: Vec<_> = self.living.extract_if(|pid, _| !exists(*pid)).collect();
         for (_pid, mut ended) in all_ended {
             self.of_ended = self.of_ended.plus(ended.update_own());
+            // The kernel has added the child's counters to its parent's, where they must not count again.
             if let Some(parent) = self.living.get_mut(&ended.parent) {
                 parent.of_children = parent.of_children.plus(ended.last);
             }
@@ -104,7 +111,8 @@ impl ChargedWrites {
 }
 
 impl Writer {
-    /// Returns what the process wrote itself. That never falls, though a child may have ended just after `last` was read.
+    /// Updates and returns what the process wrote itself, without its reaped children. The result never falls: a child
+    /// that ended just after `last` was read is already in `of_children`, but not yet in `last`.
     fn update_own(&mut self) -> Counters {
         self.own = self.own.field_by_field(self.last.since(self.of_children), u64::max);
         self.own

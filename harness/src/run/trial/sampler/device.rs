@@ -1,11 +1,12 @@
-//! The bytes that the disk under the servers' data takes.
+//! Measures the bytes written to the disk that holds the servers' data.
 //!
-//! No process is charged for the file system's journal, and the kernel may charge one 2 MiB for a small write. So only the
-//! device's own counter compares servers. They take turns, and what it writes beyond its idle rate is the subject's.
+//! No process is charged for the file system's journal, and the kernel may charge a process 2 MiB for a small write. So
+//! only the device's own counter is fair to all servers. Subjects run one at a time, so what the device writes beyond
+//! its idle rate counts as the current subject's.
 //!
-//! A page that waits in the page cache counts as written. Otherwise a subject that does not flush would be charged nothing,
-//! and the next one would pay for it. The kernel tells the number of such pages only for the whole machine. So the counters
-//! of the subject's processes check the figure from both sides.
+//! A page that waits in the page cache counts as written. Otherwise a subject that does not flush would be charged
+//! nothing, and the next one would pay for it. The kernel tells the number of such pages only for the whole machine. So
+//! the counters of the subject's processes serve to check that the figure is neither too high nor too low.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -16,9 +17,10 @@ use queuebench_os::disk::{BlockDevice, DiskWrites};
 
 use super::charged::Counters;
 
-/// An idle Kafka flushes once in this time.
+/// The length of one measurement of the idle rate. An idle Kafka flushes once in this time.
 const IDLE_STEP: Duration = Duration::from_millis(500);
-/// A step may meet the journal's last words about an earlier trial, so the calmest of several counts.
+/// The least and the most steps of a measurement. The calmest step counts, since the file system's journal may still be
+/// writing for an earlier trial.
 const IDLE_STEPS: RangeInclusive<u32> = 2..=8;
 /// Above this rate, a server may still be filling its files after its start. So the measurement goes on.
 const CALM_BYTES_PER_S: f64 = 1e6;
@@ -46,18 +48,20 @@ pub(super) struct Reading {
     pub(super) waiting: u64,
     /// What the kernel has charged all processes of the machine.
     pub(super) charged_to_all: u64,
-    /// `None` if we may not read them.
+    /// The write counters of the subject's processes; `None` if we may not read them.
     pub(super) of_subject: Option<Counters>,
 }
 
 impl Device {
-    /// `None` if no device is known for the folder, as in memory or on the network.
+    /// Finds the device that holds `folder`. Returns `None` if none is known, as for a folder in memory or on the
+    /// network.
     pub(crate) fn under(folder: &Path) -> Option<Self> {
         let disk = BlockDevice::under(folder)?;
         Some(Self { is_loop: disk.is_loop(), disk, idle_bytes_per_s: 0.0, idle_measured: None })
     }
 
-    /// Measures how much the disk writes without a load. That takes one to four seconds, unless the idle rate is fresh. No load may run meanwhile.
+    /// Measures how much the disk writes without a load, which takes one to four seconds. Does nothing if the last
+    /// measurement is recent. No load may run meanwhile.
     pub(crate) async fn measure_idle_rate(&mut self) {
         if self.idle_measured.is_some_and(|at| at.elapsed() < IDLE_AGE_MAX) {
             return;
@@ -81,6 +85,8 @@ impl Device {
         Some(after.taken.saturating_sub(before.taken) as f64 / clock::seconds(after.at - before.at))
     }
 
+    /// Reads the device's counters, and keeps the subject's counters `of_subject` beside them. Returns `None` if the
+    /// system does not show the device's.
     pub(super) fn read(&self, of_subject: Option<Counters>) -> Option<Reading> {
         let DiskWrites { written, waiting, dirtied } = self.disk.writes()?;
         Some(Reading {
@@ -92,14 +98,17 @@ impl Device {
         })
     }
 
-    /// What the subject wrote between two readings; `None` if others wrote or deleted much.
+    /// Returns the bytes that the subject wrote between two readings: what the device took, less the writes of other
+    /// processes. Returns `None` if other processes wrote or deleted too much for that figure to be trusted.
     pub(super) fn written(&self, first: &Reading, last: &Reading) -> Option<f64> {
         let own = last.of_subject.zip(first.of_subject).map(|(now, then)| now.since(then));
+        // A subject that made no page dirty wrote nothing, whatever the device did.
         if own.is_some_and(|own| own.charged == 0) {
             return Some(0.0);
         }
-        // This also finds a neighbour that began after the idle rate was measured.
-        // On a loop device only its waiting pages show. If it flushes to the same device, the subject is charged for it.
+        // The machine's counters also reveal another writer that began after the idle rate was measured. On a loop
+        // device only that writer's waiting pages show. If it flushes to the same device, the subject is charged for
+        // it.
         let seen_of_all = if self.is_loop {
             last.waiting.saturating_sub(first.waiting)
         } else {
@@ -108,7 +117,8 @@ impl Device {
         let seen_of_others = own.map_or(0, |own| seen_of_all.saturating_sub(own.charged));
         let of_others = self.idle_bytes(last.at - first.at).max(seen_of_others as f64);
         let taken = last.taken.checked_sub(first.taken)? as f64;
-        // Waiting pages of others vanish when their file is deleted, or written to another device.
+        // The device may seem to have taken less than the subject must have written: waiting pages of other processes
+        // leave the count when their file is deleted, or when they are written to another device.
         let missing = own.map_or(0.0, |own| own.least_bytes() as f64 - taken);
         if of_others.max(missing) > OTHERS_SHARE_MAX * taken {
             return None;
@@ -116,6 +126,7 @@ impl Device {
         Some(taken - of_others)
     }
 
+    /// Returns the bytes that the disk writes without any load in `length_ns`.
     pub(super) fn idle_bytes(&self, length_ns: Nanos) -> f64 {
         self.idle_bytes_per_s * clock::seconds(length_ns)
     }

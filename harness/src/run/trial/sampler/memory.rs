@@ -23,7 +23,8 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// `pids` are all processes of the subject.
+    /// Reads the memory of one process, and finds the family with which it may share pages. `pids` are all processes of
+    /// the subject.
     pub(super) fn of_process(found: &Process, pids: &[i32]) -> Self {
         let family = if pids.contains(&found.parent) {
             Some(Family::ForksOf(found.parent))
@@ -42,8 +43,9 @@ impl Reading {
     }
 }
 
-/// The memory of all together. A family's shared bytes are those of the member that has the most. `None` if several members
-/// may share memory, and the system does not tell how much.
+/// Returns the resident memory of all processes together. The memory that a family shares counts once, with the figure
+/// of the member that shares most. Returns `None` if a family has several members, and the system does not tell how
+/// much one of them shares.
 pub(super) fn total_bytes(readings: &[Reading]) -> Option<u64> {
     let mut families = HashMap::<_, Vec<_>>::new();
     for reading in readings {

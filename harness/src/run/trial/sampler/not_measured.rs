@@ -5,7 +5,8 @@ use queuebench_model::{Gauge, Obstacle, Trial};
 use super::TrialUsage;
 
 impl TrialUsage {
-    /// Lists what [`fill`](Self::fill) left without a figure.
+    /// Records in the trial each figure that [`fill`](Self::fill) could not give, with the obstacle that prevented it.
+    /// `is_embedded` says that the subject runs inside the harness's process.
     pub(crate) fn list_missing(&self, trial: &mut Trial, is_embedded: bool) {
         if self.is_harness_hidden {
             trial.not_measured.add(Gauge::HarnessCpuSeries, Obstacle::System);
@@ -24,7 +25,7 @@ impl TrialUsage {
             return;
         }
         let whole = trial.resources.subject;
-        // A phase without any cost was too short for two samples.
+        // A phase without a CPU cost was too short for two samples, which is no obstacle to report.
         let costs: Vec<_> =
             trial.phases.iter().map(|phase| phase.cost).filter(|cost| cost.cpu_us.is_some()).collect();
         let lacks_disk =
@@ -42,24 +43,28 @@ impl TrialUsage {
         }
     }
 
-    /// Why the subject's disk writes are not known. A system that hides the writes of our own process hides those of any.
+    /// Returns why the subject's disk writes are not known.
     fn obstacle_of_disk(&self, trial: &Trial) -> Obstacle {
         if self.samples.iter().any(|sample| sample.disk.is_some()) {
+            // The disk could be read, so the writes of other processes have spoilt the figure.
             Obstacle::SharedDisk
         } else if self.device.is_some() || trial.resources.harness.disk_written_bytes.is_none() {
+            // The known device could not be read, or the system hides even the writes of our own process.
             Obstacle::System
         } else {
             Obstacle::NoDevice
         }
     }
 
-    /// Why the subject's network traffic is not known.
+    /// Returns why the subject's network traffic is not known.
     fn obstacle_of_network(&self, trial: &Trial) -> Obstacle {
         if trial.resources.harness.network_bytes.is_none() {
+            // The system hides even the traffic of our own process.
             Obstacle::System
         } else if self.samples.last().is_some_and(|last| last.lacks_io) {
             Obstacle::Permission
         } else {
+            // We may read the subject's processes, so their traffic must pass through a network that we do not see.
             Obstacle::OwnNetwork
         }
     }

@@ -30,7 +30,7 @@ const ORDER_INTERVAL: Duration = Duration::from_millis(20);
 /// The capacity of the event channel; when it is full, the shards' listeners wait.
 const EVENTS_MAX: usize = 256;
 
-/// Dropping it ends the shards.
+/// The running shards of one trial, and the runner's state about them. Dropping the crew ends the shards.
 pub(super) struct Crew<'a> {
     spec: &'a ShardSpec,
     shard_count: u16,
@@ -40,9 +40,10 @@ pub(super) struct Crew<'a> {
     running: usize,
     event_sender: mpsc::Sender<ShardEvent>,
     events: mpsc::Receiver<ShardEvent>,
-    /// `None` for an only shard.
+    /// `None` if the trial has only one shard.
     coordinator: Option<ShardCoordinator>,
-    /// The first shard removes what it created, so it gets this order when the others have ended.
+    /// The order to end, held back for the first shard. That shard removes the trial's queues, so it gets the order
+    /// only when the others have ended.
     last_order: Option<Order>,
     pub(super) sampler: Sampler,
     pub(super) warnings: Vec<String>,
@@ -54,7 +55,8 @@ pub(super) struct Crew<'a> {
 }
 
 impl<'a> Crew<'a> {
-    /// Starts the first shard. It creates what the trial needs on the servers, and the others find that there.
+    /// Starts only the first shard, which creates the trial's queues on the servers. `on_update` starts the other
+    /// shards once the queues exist.
     pub(super) fn start(
         spec: &'a ShardSpec,
         shard_count: u16,
@@ -95,6 +97,7 @@ impl<'a> Crew<'a> {
         let Self { spec, out, context, .. } = *self;
         let shard = Shard { index, of: self.shard_count };
         let events = self.event_sender.clone();
+        // The outer error is the kernel's refusal of the cores, and the inner one a failure to start the shard.
         let started = Cores::start_on(context.cores.as_ref(), || match context.remote {
             Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
             None if context.isolation == Isolation::Threads => {
@@ -108,15 +111,18 @@ impl<'a> Crew<'a> {
         Ok(())
     }
 
-    /// Takes the shards' events, gives them the coordinator's orders, samples the servers and injects the faults, all in
-    /// one task. Returns when all shards have ended, and the faults are undone.
+    /// Takes the shards' events, gives them the coordinator's orders, samples the servers and injects the faults, all
+    /// in one task. Returns when all shards have ended, and the faults are undone. Fails if a shard or a fault fails,
+    /// or if the shards exceed their time limit.
     pub(super) async fn supervise(&mut self) -> anyhow::Result<()> {
         let TrialContext { bar, timeline, extension, stop, remote, .. } = *self.context;
-        // Events must flow while the clocks are measured, so an order waits here meanwhile.
+        // An order waits here while the clocks of remote shards are measured for it, so that events keep flowing.
         let mut due_orders = FuturesUnordered::new();
+        // The faults learn from this clock when the load has reached their time.
         let plan_clock = PlanClock::new(&self.spec.profile);
         let mut faults = std::pin::pin!(timeline.play(&plan_clock, bar));
         let mut are_faults_over = timeline.is_empty();
+        // A subject that is a user's program needs extra time to start its producers and workers.
         let wait_for_workers = match ClientSettings::from_json(&self.spec.config) {
             Ok(ClientSettings::Program(program)) => program.longest_wait(),
             _ => Duration::ZERO,
@@ -131,6 +137,7 @@ impl<'a> Crew<'a> {
                 time_limit = STOP_LIMIT;
                 deadline.set(tokio::time::sleep(time_limit));
             }
+            // The other shards have ended, so the first may end too, and remove the queues.
             if self.running == 1
                 && let Some(order) = self.last_order.take()
             {
@@ -162,6 +169,7 @@ impl<'a> Crew<'a> {
                 result = &mut faults, if !are_faults_over => {
                     are_faults_over = true;
                     result?;
+                    // The load was extended to outlast the faults. It may end now, and gets a new time limit.
                     if let Some(extension) = extension && !self.is_stopping {
                         let order = EndOrder { last_phase: extension.last_phase, upgrades: timeline.upgrades() };
                         for shard in &mut self.shards {
@@ -174,6 +182,7 @@ impl<'a> Crew<'a> {
                 // The next turn of the loop stops the shards.
                 () = stop.cancelled(), if !self.is_stopping => {}
                 () = &mut deadline => {
+                    // Dropping the handles ends the shards.
                     self.shards.clear();
                     self.fail(ShardFailure::TimeLimit(time_limit).into());
                     break;
@@ -181,9 +190,11 @@ impl<'a> Crew<'a> {
             }
         }
         self.sampler.sample();
+        // No shard is left to take an order, but a measurement of the clocks that has begun is completed.
         while due_orders.next().await.is_some() {}
         timeline.close();
-        // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.
+        // Undo the faults before the next trial. After a stop no trial follows, and the servers are about to be
+        // stopped.
         let undone = if are_faults_over || stop.is_cancelled() { Ok(()) } else { faults.await };
         // Report a shard's failure first: it explains why a fault never became due.
         match self.failure.take() {
@@ -192,7 +203,7 @@ impl<'a> Crew<'a> {
         }
     }
 
-    /// Keeps the error, if it is the first.
+    /// Keeps `error` as the trial's failure, unless an earlier one is kept. `supervise` then stops the shards.
     fn fail(&mut self, error: anyhow::Error) {
         self.failure.get_or_insert(error);
     }
@@ -203,14 +214,16 @@ impl<'a> Crew<'a> {
         for shard in &self.shards {
             shard.terminate();
         }
+        // The first shard still waits for the order to end before it removes the queues.
         if self.shard_count > 1 {
             self.last_order.get_or_insert(Order::End { deadline_passed: true });
         }
     }
 
+    /// Samples the resource usage, after looking up the subject's processes again if they can have changed.
     fn sample(&mut self) {
-        // Finding processes reads many files, so it is done only where they can change: after a fault, and for servers of
-        // several processes. PostgreSQL forks one for each connection.
+        // Finding processes reads many files, so it is done only where they can change: in a trial with faults, and for
+        // servers that fork. PostgreSQL forks a process for each connection.
         if !self.context.timeline.is_empty() || self.sampler.has_forks() {
             self.sampler.follow((self.context.pids)());
         }
@@ -229,7 +242,8 @@ impl<'a> Crew<'a> {
         }
     }
 
-    /// Passes a shard's update to the metrics, the progress bar and the coordinator.
+    /// Passes a shard's update to the metrics, the coordinator and `on_event`. Starts the other shards once the first
+    /// is ready, and fails if one of them cannot start.
     fn on_update(&mut self, index: usize, update: Update, plan_clock: &PlanClock) -> anyhow::Result<()> {
         if let Some(metrics) = self.context.metrics {
             metrics.observe(index, &update);
@@ -248,8 +262,8 @@ impl<'a> Crew<'a> {
         Ok(())
     }
 
-    /// Keeps the faults' clock, the sampler and the progress bar in step with the load. Where all shards report the same,
-    /// the first one speaks for them.
+    /// Keeps the faults' clock, the sampler and the progress bar in step with the load. All shards report the same
+    /// phases and the same drain, so only the first shard's reports of those are shown.
     fn on_event(&mut self, index: usize, event: Event, plan_clock: &PlanClock) {
         let bar = self.context.bar;
         match event {
@@ -257,6 +271,7 @@ impl<'a> Crew<'a> {
                 bar.warn(&text);
                 self.warnings.push(text);
             }
+            // Only the first report that the load has started counts.
             Event::Started { at_ns, .. } if plan_clock.origin().is_none() => {
                 self.sampler.follow((self.context.pids)());
                 self.sampler.begin();
@@ -264,7 +279,8 @@ impl<'a> Crew<'a> {
                 plan_clock.begin(0, at_ns);
                 bar.event(&event);
             }
-            // A single shard begins a segment by itself, just after it says so.
+            // A sole shard gets no order, and begins a phase `LEAD_NS` after it announces it. Where an order has
+            // already set the start, `begin` changes nothing.
             Event::Phase { ref name, .. } if index == 0 => {
                 if let Some(phase) = self.spec.profile.phases.iter().position(|phase| phase.name == *name) {
                     plan_clock.begin(phase, clock::now() + LEAD_NS);
@@ -281,6 +297,7 @@ impl<'a> Crew<'a> {
                     bar.event(&Event::Draining { outstanding });
                 }
             }
+            // The progress bar keeps showing the drain.
             Event::Progress(_) if self.is_draining => {}
             Event::Progress(_) | Event::Waiting { .. } => match &self.coordinator {
                 Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
@@ -290,7 +307,8 @@ impl<'a> Crew<'a> {
         }
     }
 
-    /// Sends an order to the shards. The first gets the order to end only after the others, if they use its queues.
+    /// Sends an order to the shards, and tells the faults' clock when a later segment of phases begins. If the shards
+    /// share the first shard's queues, the order to end is held back for the first shard until the others have ended.
     async fn give_order(&mut self, order: Order, plan_clock: &PlanClock) {
         let mut receivers = &mut self.shards[..];
         match order {
@@ -298,7 +316,7 @@ impl<'a> Crew<'a> {
                 receivers = &mut receivers[1..];
                 self.last_order = Some(order);
             }
-            // The start of the load is noted when the first shard confirms it.
+            // `on_event` notes the start of phase 0, when a shard reports that the load has started.
             Order::Begin { phase, at_ns } if phase > 0 => plan_clock.begin(phase, at_ns),
             Order::Begin { .. } | Order::End { .. } => {}
         }
@@ -308,7 +326,8 @@ impl<'a> Crew<'a> {
     }
 }
 
-/// Returns the order once the clocks of any load machines have been compared for it.
+/// Prepares an order for remote shards: measures their clocks, and moves a start time far enough ahead for all of them.
+/// Returns the order unchanged if the shards are local.
 async fn synchronise(remote: Option<&RemoteTrial>, order: Order) -> anyhow::Result<Order> {
     match remote {
         Some(remote) => remote.synchronise(order).await,

@@ -24,13 +24,15 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// This clock minus the other, by both ways between them.
+    /// Returns bounds on this shard's clock minus the `other` shard's. They come from the runner's pings, and are
+    /// narrowed by the pings of the first shard if both shards reached it.
     fn minus(self, other: Self) -> Offset {
         let through_runner = self.to_runner.minus(other.to_runner);
         let direct = self.to_first.zip(other.to_first).map(|(own, other)| own.minus(other));
         direct.map_or(through_runner, |direct| through_runner.narrowed(direct))
     }
 
+    /// Returns bounds that cover both `self` and `other`, two readings of the same shard's clock.
     fn spanning(self, other: Self) -> Self {
         Self {
             to_runner: self.to_runner.spanning(other.to_runner),
@@ -39,12 +41,13 @@ impl Bounds {
     }
 }
 
-/// By shard, at about one time.
+/// The bounds on each shard's clock at about one time, in the order of the shards.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading(pub(super) Vec<Bounds>);
 
 impl Reading {
-    /// How far each shard's clock is ahead of the runner's. Their differences may be far more exact than they are.
+    /// Estimates how far each shard's clock is ahead of the runner's. All estimates build on the first shard's, so the
+    /// difference of two may be far more exact than either one.
     pub(crate) fn offsets_ns(&self) -> Vec<i64> {
         let Some(first) = self.0.first() else { return Vec::new() };
         let of_first = first.to_runner.estimate_ns();
@@ -56,16 +59,19 @@ impl Reading {
         self.0.iter().map(|shard| shard.to_runner.round_trip_ns()).max().unwrap_or(0)
     }
 
+    /// Whether any shard did not reach the first one, so that only the runner's pings bound its clock.
     fn is_through_runner(&self) -> bool {
         self.0.iter().any(|shard| shard.to_first.is_none())
     }
 
-    /// The largest error of a latency between two shards that use these offsets.
+    /// Returns the largest error that a latency between any two shards can have, if the shards correct their clocks by
+    /// `offsets_ns` and the true offsets lie within this reading's bounds.
     fn error_ns(&self, offsets_ns: &[i64]) -> Nanos {
         let Some(&first) = self.0.first() else { return 0 };
         let mut largest = 0;
         for (index, (&a, offset_of_a)) in self.0.iter().zip(offsets_ns).enumerate() {
             for (&b, offset_of_b) in self.0.iter().zip(offsets_ns).take(index) {
+                // Two bounds hold for the difference of the clocks: by way of the first shard, and between the two.
                 let through_first = a.minus(first).minus(b.minus(first));
                 let true_difference = through_first.narrowed(a.minus(b));
                 largest = largest.max(true_difference.error_ns(offset_of_a.saturating_sub(*offset_of_b)));
@@ -98,14 +104,15 @@ pub(super) struct Readings {
 }
 
 impl Readings {
-    /// Adds a reading that the shards will use. The uncertainty rises to the largest error that the offsets of any recent
-    /// reading can have had from then until now.
+    /// Adds a reading that the shards will use. The uncertainty rises to the largest error that the offsets of any
+    /// recent reading can have had from then until now.
     pub(super) fn push(&mut self, reading: Reading) {
         self.uncertainty.is_through_runner |= reading.is_through_runner();
         let mut bounds_since = reading.clone();
         self.latest.push_front(reading);
         self.latest.truncate(READINGS_PER_USE);
         self.skipped = 0;
+        // Going back in time, widen the bounds to cover each reading, and test that reading's offsets against them.
         for earlier in &self.latest {
             for (bounds, then) in bounds_since.0.iter_mut().zip(&earlier.0) {
                 *bounds = bounds.spanning(*then);
@@ -119,7 +126,8 @@ impl Readings {
         self.latest.front().is_some_and(|last| reading.own_error_ns() / 2 > last.own_error_ns().max(SHARP_NS))
     }
 
-    /// Returns whether it took the reading. The next one that it takes bounds the time of those that it skipped.
+    /// Adds the reading and returns true, or skips a vague one and returns false. At most `SKIPPED_MAX` are skipped in
+    /// a row. Skipping is safe, since the next reading that is added also bounds the drift in the skipped time.
     pub(super) fn push_unless_vague(&mut self, reading: &Reading) -> bool {
         if self.skipped < SKIPPED_MAX && self.is_vague(reading) {
             self.skipped += 1;
@@ -129,7 +137,8 @@ impl Readings {
         true
     }
 
-    /// Whether the next reading may depend on the way through the runner.
+    /// Whether the next reading may depend on the runner's pings: there is no reading yet, the last one was skipped, or
+    /// a shard did not reach the first shard in it.
     pub(super) fn needs_runner(&self) -> bool {
         self.skipped > 0 || self.latest.front().is_none_or(Reading::is_through_runner)
     }

@@ -40,8 +40,8 @@ pub(crate) struct Port {
 
 /// Bounds on another clock's reading minus ours.
 ///
-/// The other machine reads its clock after a ping has left and before the answer arrives. So each ping bounds the offset on
-/// both sides, however unequal the two ways are.
+/// The other machine reads its clock after a ping has left and before the answer arrives. So each ping bounds the
+/// offset on both sides, however unequal the two ways are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offset {
     pub(crate) low_ns: i64,
@@ -49,7 +49,8 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
-    /// The bounds from one ping, which we `sent` and saw `answered` by our clock. `theirs` is the other clock in between.
+    /// Returns the bounds that one ping gives. `sent` and `answered` are our clock when the ping left and when its
+    /// answer came. `theirs` is the other clock's reading in between.
     pub(crate) fn of_ping(sent: Nanos, theirs: Nanos, answered: Nanos) -> Self {
         Self {
             low_ns: theirs.wrapping_sub(answered).cast_signed(),
@@ -57,18 +58,19 @@ impl Offset {
         }
     }
 
-    /// The bounds that both give together. If they contradict each other, a clock has moved and the later holds.
+    /// Returns the intersection of two bounds on the same offset. If they do not overlap, a clock has moved, and
+    /// `later` alone is returned.
     pub(crate) fn narrowed(self, later: Self) -> Self {
         let both = Self { low_ns: self.low_ns.max(later.low_ns), high_ns: self.high_ns.min(later.high_ns) };
         if both.low_ns <= both.high_ns { both } else { later }
     }
 
-    /// The bounds on an offset that drifts from one to the other.
+    /// Returns bounds that cover both `self` and `other`, and so hold for an offset that drifts from one to the other.
     pub(crate) fn spanning(self, other: Self) -> Self {
         Self { low_ns: self.low_ns.min(other.low_ns), high_ns: self.high_ns.max(other.high_ns) }
     }
 
-    /// The bounds on the difference of two offsets.
+    /// Returns the bounds on this offset minus the `other`.
     pub(crate) fn minus(self, other: Self) -> Self {
         Self {
             low_ns: self.low_ns.saturating_sub(other.high_ns),
@@ -80,11 +82,12 @@ impl Offset {
         self.low_ns.midpoint(self.high_ns)
     }
 
+    /// Returns the width of the bounds, which for a single ping is its round trip.
     pub(crate) fn round_trip_ns(self) -> u64 {
         self.high_ns.abs_diff(self.low_ns)
     }
 
-    /// How far an estimate may be from the truth.
+    /// Returns how far `estimate_ns` may be from the true offset: its distance to the farther bound.
     pub(crate) fn error_ns(self, estimate_ns: i64) -> u64 {
         estimate_ns.abs_diff(self.low_ns).max(estimate_ns.abs_diff(self.high_ns))
     }

@@ -21,7 +21,8 @@ impl<'a> Mirror<'a> {
         Self { out, folder: None, copied: BTreeMap::new() }
     }
 
-    /// Copies what has changed. Returns whether the copy has all that was listed: the run may rename a file meanwhile.
+    /// Downloads the listed files that are new or changed, and removes the copies of files that are not listed any
+    /// more. Returns whether the copy has all listed files; one may be missing if the run has renamed it meanwhile.
     pub(super) async fn update(
         &mut self,
         link: &Link,
@@ -44,7 +45,8 @@ impl<'a> Mirror<'a> {
                 is_complete = false;
             }
         }
-        // A point of a sweep gets its final name when it ends. The files of the old name stay until the new ones are here.
+        // A point of a sweep gets its final name when it ends. The files of the old name stay until the new ones are
+        // here.
         if is_complete {
             for (name, _) in self.copied.extract_if(.., |name, _| !files.contains_key(name)) {
                 remove_with_empty_folders(folder.path(), &name)?;
@@ -53,12 +55,12 @@ impl<'a> Mirror<'a> {
         Ok(is_complete)
     }
 
-    /// Gives the copy its final name; `None` if there is none.
+    /// Gives the copy's folder its final name, and returns it. Returns `None` if nothing was ever copied.
     pub(super) fn finish(self) -> Option<Result<RunFolder, FolderError>> {
         self.folder.map(RunFolder::finish)
     }
 
-    /// Adds to the error that ended a run where its trials so far are.
+    /// Adds to the error that ended a run how to draw the trials copied so far, if the copy has a record.
     pub(super) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
         match &self.folder {
             Some(folder) if self.copied.contains_key(RECORD_FILE) => {
@@ -81,9 +83,11 @@ fn remove_with_empty_folders(root: &Path, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates the copy's folder, in place of one that an earlier runner has left unfinished. The other machine still has all of that.
+/// Creates the folder for the copy of run `id`. An unfinished copy that an earlier runner has left is removed, since
+/// the other machine still has all its files. A finished copy is an error.
 fn create(out: &Path, id: &str) -> anyhow::Result<RunFolder> {
     match RunFolder::create(out, id) {
+        // Only a finished copy has the name `id` itself.
         Err(FolderError::Exists { path }) if path != out.join(id) => {
             std::fs::remove_dir_all(&path).with_context(|| format!("cannot remove {}", path.display()))?;
             Ok(RunFolder::create(out, id)?)
