@@ -3,9 +3,10 @@
 //! A new voter takes two changes: one adds it as a learner, and one promotes it. Other changes go on while it catches up
 //! between them.
 //!
-//! A change that has begun runs to completion even if its caller goes away. Most changes take two log entries, and
-//! between them every decision needs a majority of both the old and the new members (joint consensus). If a leader dies
-//! between the two, the next leader completes the change.
+//! A change that has begun runs to completion even if its caller goes away. A change of one voter is one log entry, since
+//! every old majority then overlaps every new one. A leader of 0.1.9 writes two, and between them every decision needs a
+//! majority of both the old and the new members (joint consensus). If such a leader dies between the two, the next
+//! leader completes the change.
 //!
 //! A change begins only if a majority of the old voters and a majority of the new ones answer. Otherwise its first entry
 //! would stop all writes, and no later change could undo it.

@@ -11,22 +11,26 @@ fn halfway(metrics: &RaftMetrics<Types>) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_finishes_an_interrupted_membership_change() {
     let dir = tempfile::tempdir().unwrap();
-    let mut nodes = found(dir.path(), 3).await;
+    let mut nodes = found(dir.path(), 5).await;
     // The first leader may not last. One that commits a write has a majority, and takes changes.
     let (leader, _) = write(&nodes, "w").await;
     let old = nodes.remove(leader);
-    let gone = old.identity.node();
+    // Only a change of several voters takes two steps.
+    let other = nodes.remove(0);
+    let gone = BTreeSet::from([old.identity.node(), other.identity.node()]);
     // Let the leader take the first step of the change, and block the second.
     let _changing = old.changing.clone().try_lock_owned().unwrap();
-    let change = ChangeMembers::RemoveVoters(BTreeSet::from([gone]));
+    let change = ChangeMembers::RemoveVoters(gone.clone());
     assert!(old.raft.change_membership(change, false).now_or_never().is_none());
     for node in &nodes {
         until(node, "the first step arrives", halfway).await;
     }
+    stop(other).await;
     stop(old).await;
     for node in &nodes {
         until(node, "the second step", |metrics| {
-            !halfway(metrics) && metrics.membership_config.membership().get_node(&gone).is_none()
+            let membership = metrics.membership_config.membership();
+            !halfway(metrics) && gone.iter().all(|node| membership.get_node(node).is_none())
         })
         .await;
     }
