@@ -344,11 +344,11 @@ fn at_host_of_raft(http_addr: &str, raft_addr: &str) -> Option<String> {
 
 /// The Raft address to advertise for a listen address. Rejects wildcard hosts; a bare port means loopback.
 fn routable(listen: &str) -> Result<String, String> {
-    let address = with_host(listen);
-    if check_reachable("RaftAddr", &address).is_err() {
+    let ip = parse_address(listen).and_then(|address| address.ip());
+    if ip.is_some_and(|ip| ip.is_unspecified()) {
         return Err(format!("RaftAddr {listen} is no address others can reach: set AdvertiseRaftAddr"));
     }
-    Ok(address)
+    Ok(with_host(listen))
 }
 
 #[cfg(test)]

@@ -33,9 +33,6 @@ impl Decimal {
 ///
 /// In `1.250` or `1,250`, the mark may be a decimal mark or separate thousands. If `unclear` lists that mark, such a
 /// text is an error. Otherwise the mark is taken as the decimal mark.
-///
-/// The mark in `1.250` or `1,250` may have either meaning. That is an error if `unclear` has the mark. Otherwise it is the
-/// decimal mark.
 pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, String> {
     if let Ok(whole) = text.parse() {
         return Ok(Some(Decimal { whole, fraction: 0.0 }));
@@ -63,7 +60,9 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
 fn in_style(text: &str, style: Style) -> Option<Decimal> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (whole, decimals) = unsigned.split_once(style.decimal).unwrap_or((unsigned, ""));
-    let groups: Vec<&str> = whole.split(|c| c == style.thousands || OTHER_THOUSANDS.contains(&c)).collect();
+    // One number has one kind of separator. So the comma in `1 714,123` is its decimal mark.
+    let separator = whole.chars().find(|mark| OTHER_THOUSANDS.contains(mark)).unwrap_or(style.thousands);
+    let groups: Vec<&str> = whole.split(separator).collect();
     if let [first, later @ ..] = &groups[..]
         && !later.is_empty()
     {
