@@ -39,9 +39,10 @@ impl Caller {
         gates.gates.retain(|gate| gate.check_names(&names, &phases).is_ok());
     }
 
-    /// Gives the profile the `keys` that only methods of `LoadTest` set, the test's own faults and its handler. Call it
-    /// after all other keys are set: setting a key passes the profile through TOML, which drops what TOML cannot hold.
+    /// Adds three things to the profile: the `keys` that only methods of `LoadTest` set, the test's faults, and its handler.
+    /// Call it after all other keys are set: setting a key passes the profile through TOML, which drops what TOML cannot hold.
     pub(super) fn apply(&self, keys: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
+        // Only `.max_attempts()` and `.backoff()` set keys of `[consumer]` here. They need a handler or simulated work.
         let has_jobs = self.user_code.handler.is_some() || profile.consumer.is_some();
         if !has_jobs && keys.iter().any(|assignment| assignment.key.starts_with("consumer.")) {
             let message = ".max_attempts() and .backoff() need jobs that can fail: give .handler()";

@@ -73,7 +73,7 @@ impl ShardCoordinator {
     /// Delays the first phase until the consumer group has rebalanced, if the queue in `config` rebalances and that
     /// phase is measured. The first shard's consumers hand partitions over to those of later shards, which must not
     /// count as latency. An unmeasured first phase, a warm-up, covers that time by itself.
-    pub(super) fn after_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
+    pub(super) fn waiting_for_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
         let rebalances = crate::admission::queue_of(config).is_some_and(|queue| queue.abilities().rebalances);
         let waits = rebalances && profile.phases.first().is_some_and(|first| first.measured);
         Self { settling: if waits { REBALANCE } else { Duration::ZERO }, ..self }
@@ -254,7 +254,7 @@ drain_first = true
                     .unwrap()
                     .json;
             let (coordinator, now) = coordinator();
-            let mut coordinator = coordinator.after_rebalance(&profile, &config);
+            let mut coordinator = coordinator.waiting_for_rebalance(&profile, &config);
             for shard in 0..2 {
                 coordinator.observe(shard, &waiting(0, 0, 0), now);
             }

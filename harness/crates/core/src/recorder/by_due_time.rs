@@ -1,7 +1,7 @@
 //! What a thread records by the due time of each message, in a trial with faults and in one that looks for outages.
 //!
-//! The windows of the time series count by arrival. There, a message that a fault held up for half a minute shows half a
-//! minute too late, or after the load.
+//! The ordinary time series counts by arrival, so a message that a fault held up for half a minute shows there half a
+//! minute too late, or after the load. By its due time, it shows at the fault.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,9 @@ pub(crate) struct ByDueTime {
 
 #[derive(Debug)]
 enum Times {
+    /// In a trial that injects faults.
     OfFaults(Box<MessageTimes>),
-    /// Without the latencies, which cost more.
+    /// In a trial that only watches for outages that others cause. It leaves out the latencies, which cost more.
     OfOutages(ThreadTimes),
 }
 

@@ -205,13 +205,15 @@ impl<'a> Drain<'a> {
         arrival
     }
 
-    /// Updates and returns whether the queue is exhausted. It asks the servers only if that is worth a look.
+    /// Updates and returns whether the queue is exhausted. `arrival` says what the consumers still lack. The servers
+    /// are asked only if that makes it worth a look.
     async fn poll(&mut self, arrival: Arrival) -> bool {
         if self.is_worth_a_look(arrival) {
             // `look` updates `is_exhausted`, also if the query fails.
             let _ = self.look().await;
         } else {
-            self.observe(arrival, false);
+            let was_seen_empty = false;
+            self.observe(arrival, was_seen_empty);
         }
         self.is_exhausted
     }

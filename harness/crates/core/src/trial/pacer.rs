@@ -1,4 +1,5 @@
-//! Releases the slots of an open phase when they are due, for queues and stores alike.
+//! Releases the slots of an open phase when they are due, for queues and stores alike. A *slot* is one message's place in
+//! the phase's schedule: a number with a due time.
 //!
 //! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out. A
 //! wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
@@ -7,8 +8,6 @@
 //!
 //! Each pacer takes its next group long before that is due. So the senders take turns, and one that its server holds up
 //! leaves its turns to the others.
-//!
-//! A *slot* is one message's place in the phase's schedule: a number with a due time.
 
 use std::io;
 use std::ops::Range;
@@ -38,16 +37,20 @@ const SENDING_MAX_NS: Nanos = 200_000;
 pub(crate) struct Slack {
     /// How long a slot may wait for others, to share their wake-up.
     wait_ns: Nanos,
-    /// It does only while the slots are on average closer than this.
+    /// Slots form groups only while their mean gap is below this. With 0 they never do.
     spacing_ns: Nanos,
     /// The most slots in a group.
     group_max: u64,
 }
 
 impl Slack {
-    /// Derives the rule for groups from a profile's `pacing`. With many `senders`, the groups get smaller.
+    /// Derives the rule for groups from a profile's `pacing`. With many `senders`, the groups get smaller, or each
+    /// sender would get its messages in rare bursts.
     pub(super) fn new(pacing: PacingFacts, senders: u16) -> Self {
-        let spacing = Duration::try_from_secs_f64(pacing.waits_above_per_s().recip()).unwrap_or_default();
+        // Slots form groups above a certain rate, which means below a certain gap between them. Without a slack, that
+        // rate is infinite and the gap is 0.
+        let grouping_rate_per_s = pacing.waits_above_per_s();
+        let spacing = Duration::try_from_secs_f64(1.0 / grouping_rate_per_s).unwrap_or_default();
         let group_max = GROUP_MAX as u64 * SENDERS_WITH_FULL_GROUPS / u64::from(senders.max(1));
         Self {
             wait_ns: clock::nanos(pacing.slack()),

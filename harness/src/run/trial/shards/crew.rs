@@ -66,7 +66,7 @@ impl<'a> Crew<'a> {
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
         let coordinator = if shard_count > 1 {
             let coordinator = ShardCoordinator::new(&spec.profile, shard_count, Instant::now());
-            Some(coordinator.after_rebalance(&spec.profile, &spec.config))
+            Some(coordinator.waiting_for_rebalance(&spec.profile, &spec.config))
         } else {
             None
         };

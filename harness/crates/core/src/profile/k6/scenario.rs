@@ -289,12 +289,18 @@ fn idle_phase(name: &str, duration: Span) -> Phase {
 /// step, which preserves the average.
 fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
-    let count = u64::from(from.abs_diff(to).min(RAMP_STEPS).min(seconds).max(1));
+    // A step lasts at least a second, and differs from the one before by at least one user.
+    let useful_steps = from.abs_diff(to).min(seconds);
+    let count = u64::from(useful_steps.clamp(1, RAMP_STEPS));
+    let half_steps = 2 * count;
     let mut users = Vec::new();
     for step in 0..count {
         let half_steps_passed = 2 * step + 1;
-        let sum = u64::from(from) * (2 * count - half_steps_passed) + u64::from(to) * half_steps_passed;
-        users.push(u32::try_from((sum + count) / (2 * count)).unwrap_or(u32::MAX).max(1));
+        let weighted_sum =
+            u64::from(from) * (half_steps - half_steps_passed) + u64::from(to) * half_steps_passed;
+        let rounded_mean = (weighted_sum + half_steps / 2) / half_steps;
+        // A closed phase needs at least one user.
+        users.push(u32::try_from(rounded_mean).unwrap_or(u32::MAX).max(1));
     }
     users
 }
