@@ -283,9 +283,8 @@ fn the_first_screen_has_the_timeline_and_the_p95_of_each_phase() {
         rest = rest.split_once(wanted).unwrap_or_else(|| panic!("no {wanted}")).1;
     }
     let files = charts(&run, &none);
-    assert!(
-        !page.contains("chart-latency-0") && files.iter().any(|(name, _)| name == "chart-latency-0-wide.svg")
-    );
+    assert!(!page.contains("chart-latency-0"));
+    assert!(files.iter().all(|(name, _)| page.contains(name.trim_end_matches(".svg"))), "a file of no chart");
 
     let terminal = summary_within(&run, None, 80);
     let row = terminal.lines().find(|line| line.starts_with("  nats  ")).unwrap();
