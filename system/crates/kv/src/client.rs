@@ -15,7 +15,7 @@ use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rustls::ClientConfig;
 use tokio::time::Instant;
-use url::{ParseError, Url};
+use url::{ParseError, Position, Url};
 
 use queuebench_raft::tls::connector::Connector;
 
@@ -188,7 +188,19 @@ fn seed_url(seed: &str) -> String {
         Ok(url) => !url.has_authority(),
         Err(error) => error == ParseError::RelativeUrlWithoutBase,
     };
-    if lacks_scheme { format!("http://{seed}") } else { seed.to_owned() }
+    let url = if lacks_scheme { format!("http://{seed}") } else { seed.to_owned() };
+    without_log_in(url)
+}
+
+/// The store takes no user or password from a URL, and errors quote the seeds.
+fn without_log_in(text: String) -> String {
+    match Url::parse(&text) {
+        Ok(url) if !url.username().is_empty() || url.password().is_some() => {
+            let rest = url[Position::BeforeHost..].trim_end_matches('/');
+            format!("{}://{rest}", url.scheme())
+        }
+        _ => text,
+    }
 }
 
 impl KvClient {
@@ -363,6 +375,12 @@ mod tests {
             assert_eq!(seed_url(seed), format!("http://{seed}"));
         }
         assert_eq!(seed_url(" https://kv1:8081/ "), "https://kv1:8081");
+    }
+
+    #[test]
+    fn a_seed_loses_its_password() {
+        assert_eq!(seed_url("https://me:secret@kv1:8081"), "https://kv1:8081");
+        assert_eq!(seed_url("me:secret@[::1]:8081"), "http://[::1]:8081");
     }
 
     #[test]
