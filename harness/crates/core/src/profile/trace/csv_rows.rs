@@ -15,6 +15,9 @@ const USUAL_SEPARATORS: [u8; 4] = *b",;\t|";
 /// How many bytes and lines are searched for the header.
 const HEAD_BYTES: u64 = 64 << 10;
 const HEAD_LINES: usize = 50;
+/// A line of its own, which is appended to the file. `csv` lets an open quote take the rest of the file without an error, and
+/// this line then shows up inside that value.
+const END_LINE: &[u8] = b"\n\0";
 
 /// A table's header position, separator and column names.
 struct Layout {
@@ -63,17 +66,21 @@ pub(super) fn read(
     let mut values = if fields.needs_time { Values::Unseen } else { Values::Other };
 
     let rest = head.split_off(layout.offset);
-    let text =
-        Unpadded { text: std::io::Cursor::new(rest).chain(text), layout: &layout, state: State::Start };
+    let text = std::io::Cursor::new(rest).chain(text).chain(END_LINE);
+    let text = Unpadded { text, layout: &layout, state: State::Start };
     let mut reader = csv_reader(text, layout.separator);
     let mut record = ByteRecord::new();
     // Skips the header, which `layout` has parsed already.
     reader.read_byte_record(&mut record).map_err(|e| e.to_string())?;
     while reader.read_byte_record(&mut record).map_err(|e| e.to_string())? {
-        if record.iter().all(|field| field.trim_ascii().is_empty()) {
+        let is_blank = record.iter().all(|field| field.trim_ascii().is_empty());
+        if is_blank || record.as_slice() == END_LINE.trim_ascii() {
             continue;
         }
         let line = record.position().map_or(0, csv::Position::line) + layout.line - 1;
+        if record.as_slice().ends_with(END_LINE) {
+            return Err(format!("line {line}: a quote is never closed; within a value, write it twice"));
+        }
         let beside_time = record.iter().enumerate().filter(|(place, _)| Some(*place) != columns.time);
         values.note(beside_time.map(|(_, field)| field));
         layout.row(&record, columns).and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;

@@ -61,6 +61,15 @@ fn a_bad_record_is_named_by_its_line() {
     assert!(error.contains("line 3: the field `who` is missing"), "{error}");
 }
 
+#[test]
+fn a_quote_that_is_never_closed_does_not_swallow_the_later_rows() {
+    let error = load("at,who\n1,\"a\n2,b\n3,c\n", TraceFormat::Csv, "unix-s").unwrap_err().to_string();
+    assert!(error.contains("line 2: a quote is never closed"), "{error}");
+    for closed in ["at,who\n1,\"a\nb\"\n2,\"c\n\"", "at,who\r1,5\" disk\r2,b\r"] {
+        assert_eq!(load(closed, TraceFormat::Csv, "unix-s").unwrap().records.len(), 2, "{closed}");
+    }
+}
+
 /// Milliseconds since the first record, key and body of each.
 type Records = Vec<(u64, String, String)>;
 
