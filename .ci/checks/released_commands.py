@@ -4,8 +4,8 @@
     released_commands.py SOURCE PROGRAM
 
 A short run on servers that the program starts itself is run, and so are the commands that read runs. Any other run is
-planned with `--dry-run`, in a network of its own. Of a command that needs a running server or another machine, only the
-flags are checked.
+planned with `--dry-run`, in a network of its own. Of a command that needs a running server, another machine or a run
+that was only planned, just the flags are checked.
 """
 
 import enum
@@ -80,9 +80,11 @@ def value_of(flag: str, arguments: list[str]) -> str:
 
 
 def way_to_try(arguments: list[str], folder: Path) -> Way:
+    runs = [word for word in arguments if word.endswith("latest")]
+    if not all((folder / run).exists() for run in runs):
+        return Way.PARSE
     if arguments[0] in READING:
-        runs = [word for word in arguments if word.endswith("latest")]
-        return Way.RUN if all((folder / run).exists() for run in runs) else Way.PARSE
+        return Way.RUN
     if arguments[0] not in MEASURING or "--pod-template" in arguments:
         return Way.PARSE
     seconds = re.fullmatch(r"(\d+)s", value_of("--duration", arguments))
@@ -101,6 +103,9 @@ def failure(program: Path, arguments: list[str], way: Way, folder: Path) -> str 
         command = ["unshare", "--net", *command]
         if "--dry-run" not in arguments:
             command.append("--dry-run")
+        # Only a published program has an image of its own.
+        if value_of("--on", arguments) == "kubernetes" and "--image" not in arguments:
+            command += ["--image", "localhost/queuebench"]
     elif arguments[0] in MEASURING:
         allowed = VERDICT_EXIT_CODES
     result = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
