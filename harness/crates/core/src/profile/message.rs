@@ -248,7 +248,7 @@ impl Profile {
     /// service. Only the first call reads the file.
     ///
     /// # Errors
-    /// As [`MessageSource::read`].
+    /// When the messages cannot be read or do not fit the profile. The error names the file and the cause.
     pub fn message_outline(&self) -> Result<Option<Arc<MessageOutline>>, ProfileError> {
         let Some(source) = &self.workload.message else { return Ok(None) };
         match self.source.messages.get() {
