@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn the_defaults_are_those_of_the_programs() {
-        let (node, processor) = (queuebench_cluster::Options::default(), ProcessorConfig::default());
+        let node = queuebench_cluster::Options::default();
+        let processor = ProcessorConfig::default();
         let health = queuebench_cluster::health::HealthSettings::default();
         let shipped = json!([
             health.interval.as_millis(),

@@ -148,7 +148,8 @@ impl Queue for Pipeline {
     }
 
     async fn subscriber(&self, _options: SubscribeOptions) -> Result<PipelineSubscriber, QueueError> {
-        let (counters, ids) = (Arc::clone(&self.counters), Arc::clone(&self.ids));
+        let counters = Arc::clone(&self.counters);
+        let ids = Arc::clone(&self.ids);
         PipelineSubscriber::connect(&self.config, counters, ids, self.stop.clone())
             .await
             .map_err(|error| self.failed(format!("cannot listen to the processors' results: {error}")))

@@ -125,7 +125,9 @@ mod tests {
     #[test]
     fn messages_come_out_in_order_for_any_batch_size() {
         let mut inbox = Inbox::default();
-        let (mut sent, mut received, mut emptied) = (0_usize, 0_usize, None);
+        let mut sent = 0_usize;
+        let mut received = 0_usize;
+        let mut emptied = None;
         for most in (0..400).chain([1, 127, 128, 129, 1_000]) {
             for _ in 0..most {
                 assert!(matches!(inbox.offer(numbered(sent)), Offered::Taken));

@@ -15,7 +15,7 @@ pub(super) struct Fields<'a> {
 impl Fields<'_> {
     /// The required fields, as pairs of `[workload.trace]` key and field name.
     pub(super) fn wanted(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let time = self.time.filter(|_| self.needs_time);
+        let time = if self.needs_time { self.time } else { None };
         [("timestamp", time), ("key", self.key), ("payload", self.payload)]
             .into_iter()
             .filter_map(|(key, name)| Some((key, name?)))

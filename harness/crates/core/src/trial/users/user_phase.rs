@@ -136,7 +136,8 @@ fn attack<P: Publisher>(
         })?;
         let state = Arc::clone(state);
         let send: TransactionFunction = Arc::new(move |user| {
-            let (state, bodies) = (Arc::clone(&state), bodies.clone());
+            let state = Arc::clone(&state);
+            let bodies = bodies.clone();
             Box::pin(async move { state.send(user, &bodies).await })
         });
         let scenario = Scenario::new(&user.name)
