@@ -59,8 +59,8 @@ struct Written {
     /// `jsonl`, `json` or `csv`. Default: by the file's extension.
     #[serde(default, deserialize_with = "any_case::given")]
     format: Option<TraceFormat>,
-    /// The character between the columns of a `csv`, like `";"` or `"\t"`. Default: the comma, semicolon, tab or bar that
-    /// the header has.
+    /// The character between the columns of a `csv`, like `";"` or `"\t"`. Default: the first of comma, semicolon, tab and
+    /// bar that fits the header best.
     separator: Option<String>,
     /// The field with the time. Default `timestamp`. A time without an offset is UTC.
     #[serde(default = "timestamp")]

@@ -10,7 +10,7 @@ use super::rates::Values;
 use super::row::{DetectedFormat, Fields, Row, bytes_of};
 use crate::profile::error::did_you_mean;
 
-/// The separators that need no key `separator`.
+/// The separators that need no key `separator`. Of two that fit a header equally well, the earlier one counts.
 const USUAL_SEPARATORS: [u8; 4] = *b",;\t|";
 /// How many bytes and lines are searched for the header.
 const HEAD_BYTES: u64 = 64 << 10;
@@ -29,6 +29,8 @@ struct Layout {
     names: Vec<String>,
     /// Whether a padding space follows each separator.
     has_spaces: bool,
+    /// A later separator that splits the header into as many columns.
+    rival: Option<u8>,
 }
 
 /// The index of each column that the profile names.
@@ -123,13 +125,11 @@ fn first_lines(head: &[u8]) -> Vec<(usize, &[u8])> {
 impl Layout {
     /// Finds the header in `head`, the start of the file: the first line that has all wanted columns under one of the
     /// `separators`. If no column is wanted, it is the first line with any name, under the separator that gives the
-    /// most names. Fails if a wanted column is missing, or two separators fit equally well.
+    /// most names. Fails if a wanted column is missing.
     fn find(head: &[u8], separators: &[u8], fields: &Fields<'_>) -> Result<Self, String> {
         let wanted: Vec<(&str, &str)> = fields.wanted().collect();
         let mut nearest: Option<Self> = None;
         let mut most_found = 0;
-        // A second separator that splits the header into as many columns.
-        let mut rival = None;
         for (line, (offset, text)) in (1..).zip(first_lines(head)) {
             for &separator in separators {
                 let layout = Self::from_header(text, separator, line, offset);
@@ -137,9 +137,12 @@ impl Layout {
                 if found > most_found {
                     nearest = Some(layout);
                     most_found = found;
-                    rival = None;
-                } else if wanted.is_empty() && found == most_found && found > 1 {
-                    rival = Some(separator);
+                } else if wanted.is_empty()
+                    && found == most_found
+                    && found > 1
+                    && let Some(nearest) = &mut nearest
+                {
+                    nearest.rival = Some(separator);
                 }
             }
             if most_found >= wanted.len().max(1) {
@@ -156,14 +159,6 @@ impl Layout {
                 names.join(", ")
             ));
         };
-        if let Some(rival) = rival {
-            return Err(format!(
-                "line {}: the header may be split in two ways; say `separator = \"{}\"` or \"{}\" in [workload.trace]",
-                layout.line,
-                layout.separator.escape_ascii(),
-                rival.escape_ascii()
-            ));
-        }
         let missing = wanted.iter().find(|(_, name)| position(&layout.names, name).is_none());
         if let Some((key, name)) = missing {
             return Err(format!(
@@ -182,7 +177,7 @@ impl Layout {
             record.iter().map(|name| String::from_utf8_lossy(name).trim().to_owned()).collect();
         let has_spaces = names.len() > 1
             && text.windows(2).filter(|pair| pair[0] == separator).all(|pair| pair[1] == b' ');
-        Self { line, offset, separator, names, has_spaces }
+        Self { line, offset, separator, names, has_spaces, rival: None }
     }
 
     /// Counts how many of the wanted columns this header has. If none is wanted, every column with a name counts.
@@ -205,6 +200,17 @@ impl Layout {
 
     /// Takes the time, key and body out of one record. Without a payload column, the body is the whole record as JSON.
     fn row<'r>(&self, record: &'r ByteRecord, columns: Columns) -> Result<Row<'r>, String> {
+        // A row that only the rival would split shows that the order of the separators has chosen wrongly.
+        if let Some(rival) = self.rival
+            && record.len() < self.names.len()
+            && record.as_slice().contains(&rival)
+        {
+            return Err(format!(
+                "the header may be split in two ways; say `separator = \"{}\"` or \"{}\" in [workload.trace]",
+                rival.escape_ascii(),
+                self.separator.escape_ascii()
+            ));
+        }
         if record.iter().skip(self.names.len()).any(|field| !field.trim_ascii().is_empty()) {
             return Err(format!(
                 "it has {} fields, and the header {}; a value that contains a separator must stand in quotes",

@@ -312,11 +312,15 @@ fn the_key_separator_settles_what_a_header_leaves_open() {
         assert_eq!(Recording::read(&source, false, &mut |_| ()).unwrap().body(0), body.as_bytes());
         assert_eq!(toml::from_str::<TraceSource>(&toml::to_string(&source).unwrap()).unwrap(), source);
     }
-    std::fs::write(&path, "item;price, net\ntea;1,5\n").unwrap();
+    // Without the key, the comma comes first, unless a row speaks against it.
     let source: TraceSource = toml::from_str(&format!("path = {path:?}")).unwrap();
+    std::fs::write(&path, "item,size;unit\ntea,1;kg\n").unwrap();
+    let recording = Recording::read(&source, false, &mut |_| ()).unwrap();
+    assert_eq!(recording.body(0), r#"{"item":"tea","size;unit":"1;kg"}"#.as_bytes());
+    std::fs::write(&path, "item;price, net\ntea;15\n").unwrap();
     let error = Recording::read(&source, false, &mut |_| ()).unwrap_err().to_string();
     assert!(
-        error.contains(r#"line 1: the header may be split in two ways; say `separator = ","` or ";""#),
+        error.contains(r#"line 2: the header may be split in two ways; say `separator = ";"` or ",""#),
         "{error}"
     );
     for (keys, wants) in [
