@@ -40,11 +40,11 @@ pub(super) enum Item<'a> {
 
 impl<'a> Document<'a> {
     pub(super) fn from_yaml(text: &str, origin: &'a str) -> Result<Self, ProfileError> {
-        Ok(Self::new(origin, yaml::parse(text, origin)?))
+        Ok(Self::new(origin, yaml::parse(text, origin, &yaml::YAML)?))
     }
 
     pub(super) fn from_json(text: &str, origin: &'a str) -> Result<Self, ProfileError> {
-        Ok(Self::new(origin, json::parse(text, origin)?))
+        Ok(Self::new(origin, yaml::parse(&json::to_yaml(text), origin, &yaml::JSON)?))
     }
 
     fn new(origin: &'a str, root: Entries) -> Self {

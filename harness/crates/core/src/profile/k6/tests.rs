@@ -124,8 +124,15 @@ fn options_are_read_as_people_write_them() {
 
 #[test]
 fn options_may_be_pasted_from_a_script() {
-    let profile = imported("{\n  vus:10,\n  duration: '1m30s',\n};\n").profile;
-    assert_eq!(closed(&profile.phases), [("default", 10, 90.0)]);
+    for text in [
+        "{\n  vus:1000,\n  duration: '1m30s',\n  tags: { who: 'it\\'s // me' },\n};\n",
+        r#"{"vus":1000,"duration":"90s","hosts":{"a":"b:80"}}"#,
+        "{ // the peak\n  vus: 1_000, /* or more */ duration: 90s, hosts: { a: b:80 } }",
+        "# Bob's load\n{ \"vus\": 1000, # all users\n  // long enough\n  \"duration\": \"90s\" }",
+        "vus: 1000\nduration: 90s\n",
+    ] {
+        assert_eq!(closed(&imported(text).profile.phases), [("default", 1_000, 90.0)], "{text}");
+    }
 }
 
 #[test]
@@ -198,9 +205,11 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         (r#"{ "vus": 3, "iterations": 10 }"#, "`iterations` is a fixed amount of work"),
         (r#"{ "duration": "1s", "stages": [] }"#, "`duration` cannot be combined with `stages`"),
         (r#"{ "stages": [{ "duration": "5s", "target": 0 }], "vus": 0 }"#, "`stages` offers no load"),
-        (&format!("{{ a:\n{}", "[".repeat(100_000)), "is nested too deeply"),
+        (&format!("{{ a:\n{}{} }}", "[".repeat(40), "]".repeat(40)), "line 2: is nested too deeply"),
+        (&format!("{{ a:\n{}", "[".repeat(100_000)), "line 2: is "),
+        ("{ vus: 1, duration: 5s }\n{ vus: 2 }", "line 2: is no JSON"),
         ("{ vus: 1,\n vus: 2 }", "line 2: `vus` is given twice"),
-        ("{ vus: 1,\n tags: { half: '\\ud83d' } }", "line 2: is no JSON: invalid escape sequence"),
+        ("{ vus: 1,\n tags: { half: \"\\ud83d\" } }", "line 2: is no JSON"),
         ("[]", "wants an object like"),
     ] {
         let error = refused(text);

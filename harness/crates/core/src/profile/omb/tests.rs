@@ -72,9 +72,9 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: -2\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: [2]\n", ", line 7: `topics` must be a single value"),
-        ("topics: 2\n", "topics: 2\ntopics: 3\n", ", line 8: is no YAML at `topics: 3`: duplicated key"),
+        ("topics: 2\n", "topics: 2\ntopics: 3\n", ", line 8: `topics` is given twice"),
         ("topics: 2\n", "topics: 2\n'topics': 3\n", ", line 8: `topics` is given twice"),
-        ("topics: 2\n", "<<: { topics: 2 }\n", ", line 7: `<<` does not merge here"),
+        ("topics: 2\n", "<<: [2]\n", ", line 7: `<<` must be a table"),
         ("topics: 2\n", "topics: 2: 3\n", ", line 7: is no YAML"),
         ("producersPerTopic: 3", "producersPerTopic: 0", ", line 17: `producersPerTopic` must be 1 to 10000"),
         ("messageSize: 512", "messageSize: 10", ", line 11: `messageSize` must be at least 48B"),
@@ -131,6 +131,24 @@ fn an_alias_stands_for_its_value() {
         ORDERS.replace("topics: 2\n", "topics: &two 2\n").replace("sPerTopic: 2", "sPerTopic: *two");
     assert!(with_alias.contains("*two"));
     assert_eq!(imported(&with_alias).profile, imported(ORDERS).profile);
+}
+
+#[test]
+fn a_merge_key_adds_what_the_table_does_not_say_itself() {
+    for topics in [
+        "<<: { topics: 2 }\n",
+        "usual: &usual { topics: 2, messageSize: 99 }\n<<: *usual\n",
+        "<<: [{ topics: 2 }, { topics: 3 }]\n",
+        "<<: { topics: 2, payloadFile: absent.data }\npayloadFile:\n",
+        // A key without a value is no repetition.
+        "topics:\ntopics: 2\n",
+    ] {
+        assert_eq!(
+            imported(&ORDERS.replace("topics: 2\n", topics)).profile,
+            imported(ORDERS).profile,
+            "{topics}"
+        );
+    }
 }
 
 #[test]
