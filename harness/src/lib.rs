@@ -96,14 +96,15 @@ pub mod finding {
 pub mod queue {
     #[doc(inline)]
     pub use queuebench_queue::{
-        Abilities, Acknowledge, DeliveryPromise, Depth, DepthError, Durability, Limit, Options, Outcome,
-        Promise, QueueError, RejectReason, SubscribeOptions, UnknownReason, conformance,
+        Abilities, Acknowledge, Amount, Assignment, Bound, DeliveryPromise, Depth, DepthError, Durability,
+        Holder, Limit, Options, Outcome, Promise, QueueError, RejectReason, SubscribeOptions, UnknownReason,
+        conformance,
     };
     // Every `Client` is a `Queue`, so these are in its signatures.
     #[doc(inline)]
     pub use queuebench_queue::{
-        AckError, ClientErrors, Completions, Delivery, Position, PublishError, Publisher, Queue, Statistics,
-        Storage, Submitted, SubscribeError, Subscriber, Token,
+        AckError, ClientErrors, Completions, Delivery, Oversize, Position, PublishError, Publisher, Queue,
+        Statistics, Storage, Submitted, SubscribeError, Subscriber, Token,
     };
 
     /// A backend as a run sees it. [`Driven`](driver::Driven) makes one from a driver.

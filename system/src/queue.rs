@@ -3,9 +3,10 @@
 //! A [`Queue`] makes [`Publisher`]s and [`Subscriber`]s, and a subscriber yields one [`Delivery`] for each message.
 
 pub use queuebench_queue::{
-    AckError, Acknowledge, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, DepthError,
-    Durability, Outcome, Position, Promise, PublishError, Publisher, Queue, QueueError, RejectReason,
-    Statistics, Storage, Submitted, SubscribeError, SubscribeOptions, Subscriber, Token, UnknownReason,
+    AckError, Acknowledge, Amount, Assignment, Bound, ClientErrors, Completions, Delivery, DeliveryPromise,
+    Depth, DepthError, Durability, Holder, Outcome, Oversize, Position, Promise, PublishError, Publisher,
+    Queue, QueueError, RejectReason, Statistics, Storage, Submitted, SubscribeError, SubscribeOptions,
+    Subscriber, Token, UnknownReason,
 };
 
 /// What a queue carries.

@@ -10,7 +10,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use queuebench_model::{Delivery, DeliveryVerdict, NEVER_RECEIVED, Promise, Violation, ViolationKind};
-use queuebench_queue as queue;
+use queuebench_queue::{self as queue, ErrorDetails as _};
 use serde::{Deserialize, Serialize};
 
 mod consumer;

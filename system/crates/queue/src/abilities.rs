@@ -37,32 +37,46 @@ pub struct Abilities {
     pub has_depth_per_process: bool,
     /// Whether the client gives an id to each message that has none.
     pub assigns_ids: bool,
-    /// Whether `Queue::delay_messages` works.
-    #[doc(hidden)]
-    pub delays: bool,
-    /// Whether `Queue::hold_snapshot` works.
-    #[doc(hidden)]
-    pub holds_snapshots: bool,
-    /// How long the client holds a message back to fill a batch.
-    #[doc(hidden)]
+    /// How long the client holds a message back to fill a batch. A report counts that wait as the client's.
     pub linger: Duration,
-    /// It does that only while a publisher has at least so many messages in flight.
-    #[doc(hidden)]
+    /// The client lingers only while a publisher has at least so many messages in flight. With 0 it always does.
     pub lingers_from_in_flight: usize,
-    /// Whether the server keeps every message after consumers have acknowledged it.
-    #[doc(hidden)]
+    /// Whether the server keeps every message after consumers have acknowledged it. A run warns if they will not fit.
     pub keeps_processed: bool,
-    /// Whether the server has all of its messages in memory.
-    #[doc(hidden)]
+    /// Whether the server has all of its messages in memory, so that they must fit there.
     pub stores_in_memory: bool,
     /// What the queue is, and what its consumers do for each message. A report has it below the subject's name.
-    #[doc(hidden)]
     pub description: Option<&'static str>,
+    pub(crate) delays: bool,
+    pub(crate) holds_snapshots: bool,
     /// Whether the server keeps a message's headers apart from its payload, so that any client sees the bare payload.
     #[doc(hidden)]
     pub has_headers: bool,
-    #[doc(hidden)]
-    pub footprint: Footprint,
+    pub(crate) footprint: Footprint,
+}
+
+/// Reads the [`Abilities`] that only a built-in backend can state.
+pub trait BuiltInAbilities {
+    /// Whether [`delay_messages`](crate::built_in::delay_messages) works.
+    fn delays(&self) -> bool;
+    /// Whether [`hold_snapshot`](crate::built_in::hold_snapshot) works.
+    fn holds_snapshots(&self) -> bool;
+    /// What its topics and clients take.
+    fn footprint(&self) -> Footprint;
+}
+
+impl BuiltInAbilities for Abilities {
+    fn delays(&self) -> bool {
+        self.delays
+    }
+
+    fn holds_snapshots(&self) -> bool {
+        self.holds_snapshots
+    }
+
+    fn footprint(&self) -> Footprint {
+        self.footprint
+    }
 }
 
 /// What a load with many topics and clients takes.

@@ -112,10 +112,6 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.depth_or_gone().await),+ }
             }
 
-            async fn pin_identity(&self) -> Result<(), QueueError> {
-                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.pin_identity().await),+ }
-            }
-
             async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.declare_group(group).await),+ }
             }
@@ -132,10 +128,6 @@ macro_rules! family {
 
             fn bounds(&self) -> Vec<crate::Bound> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.bounds()),+ }
-            }
-
-            fn set_concurrency(&self, workers: usize) {
-                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.set_concurrency(workers)),+ }
             }
 
             fn client_errors(&self) -> crate::ClientErrors {
@@ -288,5 +280,21 @@ family! {
     AnyQueue, AnyPublisher, AnySubscriber, AnyDelivery {
         Single(SingleQueue),
         Composite(Composite<SingleQueue>),
+    }
+}
+
+impl AnyQueue {
+    /// Ties this client to the topic or stream that has the name now, on Kafka and NATS. If the server later has another one
+    /// of that name, [`Queue::depth_or_gone`] says that the queue is gone. Call it before the queue has subscribers.
+    pub async fn pin_identity(&self) -> Result<(), QueueError> {
+        #[cfg(feature = "kafka")]
+        if let Self::Single(SingleQueue::Kafka(kafka)) = self {
+            return kafka.pin_identity().await;
+        }
+        #[cfg(feature = "nats")]
+        if let Self::Single(SingleQueue::Nats(nats)) = self {
+            return nats.pin_identity().await;
+        }
+        Ok(())
     }
 }

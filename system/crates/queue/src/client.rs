@@ -8,7 +8,7 @@
 //!
 //! | where | what |
 //! |---|---|
-//! | this crate | a folder with `Queue`, `Client`, `Guest` and `Broker`, a Cargo feature, and a line in `with_clients` |
+//! | this crate | a folder with `Queue`, `Client`, `Guest`, `Broker` and `OTHER_NAMES`, a Cargo feature, and a line in `with_clients` |
 //! | `testcontainers/src/servers/NAME` | a `Recipe` and a `Dialect`, listed in `RECIPES`; its name in `request/server.rs` |
 //! | `Cargo.toml` of `system`, `testcontainers` and `harness/crates/core` | the feature |
 //!
@@ -22,7 +22,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::names::Meaning;
 use crate::{Abilities, Durability, Queue, QueueError};
 
 /// A backend's client: how its queues are described and opened.
@@ -35,9 +34,6 @@ pub trait Client: Queue + Sized {
     const SERVER: Option<&'static str> = None;
     /// Whether a queue of your own lives in the process of its clients. It is then ranked with `memory`.
     const IN_PROCESS: bool = false;
-    /// Other words for a built-in backend.
-    #[doc(hidden)]
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[];
     /// The settings of a queue.
     type Config: Clone + Debug + PartialEq + Eq + Serialize + DeserializeOwned + Send + Sync + 'static;
 
@@ -55,10 +51,6 @@ pub trait Client: Queue + Sized {
 
     /// Gives the queue a distinct name as queue `number` of several. Queue 0 keeps its name.
     fn among(config: &mut Self::Config, number: u16);
-
-    /// Changes the settings that two clients of one queue must not share. `client` names this one.
-    #[doc(hidden)]
-    fn distinguish(_config: &mut Self::Config, _client: &str) {}
 
     /// What a queue with these settings can do, and its limits. A run skips a subject that lacks what the load needs.
     fn abilities(_config: &Self::Config) -> Abilities {

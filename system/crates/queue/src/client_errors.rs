@@ -34,51 +34,8 @@ impl ClientErrors {
         add(&mut self.kinds, 1, printable(error));
     }
 
-    /// Counts a consumer that an error has ended, and that is started again.
-    #[doc(hidden)]
-    pub fn note_consumer_restart(&mut self) {
-        self.consumer_restarts += 1;
-    }
-
-    #[doc(hidden)]
-    pub fn consumer_restarts(&self) -> u64 {
-        self.consumer_restarts
-    }
-
-    /// How many acknowledgements of a driver failed, and the most frequent error.
-    #[doc(hidden)]
-    pub fn failed_acks(&self) -> Option<(u64, &str)> {
-        let (_, error) = self.failed_acks.iter().max()?;
-        Some((self.failed_acks.iter().map(|(count, _)| count).sum(), error))
-    }
-
-    /// How many acknowledgements of a driver failed since the last one that it sent.
-    #[doc(hidden)]
-    pub fn failed_acks_in_a_row(&self) -> u64 {
-        self.failed_acks_in_a_row
-    }
-
-    /// The first failure of the client itself, after which no figure is the server's: a driver's panic, or a token that ran out.
-    #[doc(hidden)]
-    pub fn fatal(&self) -> Option<&str> {
-        self.fatal.as_deref()
-    }
-
     pub(crate) fn with_fatal(self, failure: Option<String>) -> Self {
         Self { fatal: self.fatal.or(failure), ..self }
-    }
-
-    /// Keeps the words with which the server rejected a message.
-    #[doc(hidden)]
-    pub fn note_rejection(&mut self, reason: RejectReason, words: &dyn Display) {
-        add(&mut self.rejections, 1, (reason, printable(words)));
-    }
-
-    /// The server's most frequent words for rejections of this kind.
-    #[doc(hidden)]
-    pub fn rejection(&self, reason: RejectReason) -> Option<&str> {
-        let alike = self.rejections.iter().filter(|(_, (kind, _))| *kind == reason);
-        alike.max_by_key(|(count, _)| *count).map(|(_, (_, words))| words.as_str())
     }
 
     /// The number of all errors.
@@ -89,6 +46,56 @@ impl ClientErrors {
     /// The text of the most frequent error.
     pub fn most_frequent(&self) -> Option<&str> {
         self.kinds.iter().max().map(|(_, text)| text.as_str())
+    }
+}
+
+/// The parts of [`ClientErrors`] that only the harness and the built-in clients use.
+pub trait ErrorDetails {
+    /// Counts a consumer that an error has ended, and that is started again.
+    fn note_consumer_restart(&mut self);
+    /// How many consumers were started again.
+    fn consumer_restarts(&self) -> u64;
+    /// How many acknowledgements of a driver failed, and the most frequent error.
+    fn failed_acks(&self) -> Option<(u64, &str)>;
+    /// How many acknowledgements of a driver failed since the last one that it sent.
+    fn failed_acks_in_a_row(&self) -> u64;
+    /// The first failure of the client itself, after which no figure is the server's: a driver's panic, or a token that ran out.
+    fn fatal(&self) -> Option<&str>;
+    /// Keeps the words with which the server rejected a message.
+    fn note_rejection(&mut self, reason: RejectReason, words: &dyn Display);
+    /// The server's most frequent words for rejections of this kind.
+    fn rejection(&self, reason: RejectReason) -> Option<&str>;
+}
+
+impl ErrorDetails for ClientErrors {
+    fn note_consumer_restart(&mut self) {
+        self.consumer_restarts += 1;
+    }
+
+    fn consumer_restarts(&self) -> u64 {
+        self.consumer_restarts
+    }
+
+    fn failed_acks(&self) -> Option<(u64, &str)> {
+        let (_, error) = self.failed_acks.iter().max()?;
+        Some((self.failed_acks.iter().map(|(count, _)| count).sum(), error))
+    }
+
+    fn failed_acks_in_a_row(&self) -> u64 {
+        self.failed_acks_in_a_row
+    }
+
+    fn fatal(&self) -> Option<&str> {
+        self.fatal.as_deref()
+    }
+
+    fn note_rejection(&mut self, reason: RejectReason, words: &dyn Display) {
+        add(&mut self.rejections, 1, (reason, printable(words)));
+    }
+
+    fn rejection(&self, reason: RejectReason) -> Option<&str> {
+        let alike = self.rejections.iter().filter(|(_, (kind, _))| *kind == reason);
+        alike.max_by_key(|(count, _)| *count).map(|(_, (_, words))| words.as_str())
     }
 }
 

@@ -74,16 +74,12 @@ macro_rules! configurations {
                 }
             }
 
-            /// See [`Client::distinguish`].
-            pub fn distinguish(&mut self, client: &str) {
+            /// See [`Client::changed_defaults`].
+            pub fn changed_defaults(&self) -> Vec<String> {
                 match self {
-                    Self::Memory(config) => Memory::<Message>::distinguish(config, client),
-                    $($(#[cfg($gate)])? Self::$variant(config) => <$client>::distinguish(config, client),)+
-                    Self::Composite(config) => {
-                        for child in &mut config.children {
-                            child.distinguish(client);
-                        }
-                    }
+                    Self::Memory(config) => Memory::<Message>::changed_defaults(config),
+                    $($(#[cfg($gate)])? Self::$variant(config) => <$client>::changed_defaults(config),)+
+                    Self::Composite(config) => config.children.iter().flat_map(Self::changed_defaults).collect(),
                 }
             }
 
@@ -164,16 +160,6 @@ impl Visit for KnowsIds {
     }
 }
 
-struct ChangedDefaults;
-
-impl Visit for ChangedDefaults {
-    type Output = Vec<String>;
-
-    fn visit<C: Client>(self, config: &C::Config) -> Vec<String> {
-        C::changed_defaults(config)
-    }
-}
-
 struct LongestPayload;
 
 impl Visit for LongestPayload {
@@ -205,11 +191,17 @@ impl QueueConfig {
         }
     }
 
-    /// See [`Client::changed_defaults`].
-    pub fn changed_defaults(&self) -> Vec<String> {
-        match self {
-            Self::Composite(config) => config.children.iter().flat_map(Self::changed_defaults).collect(),
-            single => single.visit(ChangedDefaults).unwrap_or_default(),
+    /// Changes the settings that two clients of one queue must not share. `client` names this one.
+    #[allow(clippy::only_used_in_recursion, reason = "a build may lack Kafka")]
+    pub fn distinguish(&mut self, client: &str) {
+        #[cfg(feature = "kafka")]
+        if let Self::Kafka(config) = self {
+            crate::kafka::Kafka::distinguish(config, client);
+        }
+        if let Self::Composite(config) = self {
+            for child in &mut config.children {
+                child.distinguish(client);
+            }
         }
     }
 

@@ -270,6 +270,12 @@ impl<I: Name> TrackedDelivery<I> {
         failed
     }
 
+    /// See [`built_in::reject`](crate::built_in::reject).
+    pub(crate) fn reject(&mut self) {
+        let entry = self.release();
+        self.context.dispose(&entry, Disposition::Rejected(entry.id));
+    }
+
     /// Settles the delivery as not processed, and returns its entry for redelivery.
     fn release(&mut self) -> Entry<I> {
         Self::settle(slice::from_mut(self), false);
@@ -321,11 +327,6 @@ impl<I: Name> Delivery for TrackedDelivery<I> {
             });
         }
         Ok(())
-    }
-
-    fn reject(mut self) {
-        let entry = self.release();
-        self.context.dispose(&entry, Disposition::Rejected(entry.id));
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {

@@ -207,34 +207,23 @@ pub trait Driver: Sized + Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    // The remaining methods serve the stock clients of the built-in backends. They are no part of the users' API.
-
-    /// See [`Client::changed_defaults`].
-    #[doc(hidden)]
-    fn changed_defaults(_config: &Self::Config) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// A failure of the client itself, after which no figure is the server's.
-    #[doc(hidden)]
-    fn fatal_error() -> Option<String> {
+    /// A failure of the client itself, such as a token that it could not renew. It fails the trial with this text, so that
+    /// the server is not blamed.
+    fn fatal_error(&self) -> Option<String> {
         None
     }
 
-    /// See [`Delivery::partition`](crate::Delivery::partition).
-    #[doc(hidden)]
+    /// The partition of a received message. See [`Delivery::partition`](crate::Delivery::partition).
     fn partition(_receipt: &Self::Receipt) -> Option<u32> {
         None
     }
 
     /// See [`Queue::bounds`].
-    #[doc(hidden)]
     fn bounds(&self) -> Vec<Bound> {
         Vec::new()
     }
 
     /// See [`Queue::assignments_at_server`].
-    #[doc(hidden)]
     fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<crate::Assignment>> + Send {
         async { Vec::new() }
     }
@@ -301,10 +290,6 @@ impl<D: Driver> Client for Driven<D> {
         named("abilities", || D::abilities(config))
     }
 
-    fn changed_defaults(config: &D::Config) -> Vec<String> {
-        D::changed_defaults(config)
-    }
-
     fn fresh(spec: &QueueSpec<'_>) -> D::Config {
         named("fresh", || D::fresh(spec))
     }
@@ -357,17 +342,19 @@ impl<D: Driver> Queue for Driven<D> {
     }
 
     fn bounds(&self) -> Vec<Bound> {
-        let mut bounds = self.driver.bounds();
+        let mut bounds = named("bounds", || self.driver.bounds());
         bounds.push(Bound::messages(Holder::Publisher, MAX_IN_FLIGHT, "producers"));
         bounds
     }
 
     async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
-        Box::pin(self.driver.assignments_at_server(group)).await
+        let asking = async { Box::pin(self.driver.assignments_at_server(group)).await };
+        // The log keeps a panic, which then fails the trial.
+        caught("assignments_at_server", self.errors(), asking).await.unwrap_or_default()
     }
 
     fn client_errors(&self) -> crate::ClientErrors {
-        self.errors().read().with_fatal(D::fatal_error())
+        self.errors().read().with_fatal(named("fatal_error", || self.driver.fatal_error()))
     }
 
     fn statistics(&self) -> Statistics {

@@ -46,12 +46,21 @@ impl PublishError {
 
 /// What [`Publisher::check_size`](crate::Publisher::check_size) finds over a limit. All figures are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "internal")]
 pub enum Oversize {
     /// The message, as its backend counts it.
-    Message { size: usize, limit: usize },
+    Message {
+        /// Its size.
+        size: usize,
+        /// The most that the queue takes.
+        limit: usize,
+    },
     /// Its id, key and headers together.
-    Headers { size: usize, limit: usize },
+    Headers {
+        /// Their size.
+        size: usize,
+        /// The most that the queue takes.
+        limit: usize,
+    },
 }
 
 impl Oversize {

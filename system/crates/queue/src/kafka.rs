@@ -194,6 +194,12 @@ impl Kafka {
     fn check_open(&self) -> Result<(), QueueError> {
         if self.0.closed.load(SeqCst) { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
+
+    /// See [`AnyQueue::pin_identity`](crate::AnyQueue::pin_identity).
+    pub async fn pin_identity(&self) -> Result<(), QueueError> {
+        let inner = Arc::clone(&self.0);
+        blocking::run("identity", move || inner.admin.pin_identity()).await?
+    }
 }
 
 impl Queue for Kafka {
@@ -298,11 +304,6 @@ impl Queue for Kafka {
         blocking::run("depth", move || inner.depth()).await?
     }
 
-    async fn pin_identity(&self) -> Result<(), QueueError> {
-        let inner = Arc::clone(&self.0);
-        blocking::run("identity", move || inner.admin.pin_identity()).await?
-    }
-
     fn client_errors(&self) -> crate::ClientErrors {
         self.0.counters.errors.read().with_fatal(token::lapse())
     }
@@ -336,10 +337,6 @@ impl Queue for Kafka {
             None => bounds::of_group(config, spread.partitions),
         };
         [bounds::of_publisher(config, *spread), of_consumers].concat()
-    }
-
-    fn retry_method(&self) -> Option<&'static str> {
-        self.0.share.as_ref().map(|_| client::RETRY_BY_RELEASE)
     }
 
     fn statistics(&self) -> Statistics {

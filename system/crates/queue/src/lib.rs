@@ -1,8 +1,8 @@
 //! One set of async traits for message queues, and backends that implement it.
 //!
 //! This crate is internal, and any release may change it. Users get a part of it as `queuebench::queue` and
-//! `queuebench_system::queue`. On those traits and types, `#[doc(hidden)]` marks the members that only the built-in backends
-//! and the harness use, and that are therefore internal too.
+//! `queuebench_system::queue`, with every public member of those traits and types. So what only the built-in backends can
+//! do stands beside them: in [`built_in`], [`places`], [`BuiltInAbilities`] and [`ErrorDetails`].
 //!
 //! The in-memory queue and the composite of several queues are always built. The Cargo features `nats`, `kafka`,
 //! `rabbitmq`, `redis` and `postgres` each add a backend; none is on by default. [`QueueConfig`] opens any of them.
@@ -47,6 +47,7 @@
 //! | the same, acknowledged by the consumer | 41 |
 //! | a [`Message`] with a key through the traits of an [`AnyQueue`], acknowledged by the consumer | 400 to 470 |
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -69,8 +70,14 @@ mod abilities;
 #[allow(missing_docs, reason = "internal")]
 pub mod address;
 pub mod any;
-#[allow(missing_docs, reason = "internal")]
 mod bound;
+#[allow(
+    dead_code,
+    unused_variables,
+    unused_mut,
+    reason = "each backend uses its part, and a build may have none"
+)]
+pub mod built_in;
 pub mod client;
 mod client_errors;
 pub mod composite;
@@ -105,6 +112,7 @@ pub mod names;
 pub mod nats;
 mod outbox;
 mod outcome;
+pub mod places;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod producer;
@@ -122,11 +130,11 @@ mod statistics;
 #[allow(dead_code, reason = "each backend uses its part")]
 mod wire;
 
-pub use abilities::{Abilities, Footprint, Limit};
+pub use abilities::{Abilities, BuiltInAbilities, Footprint, Limit};
 pub use any::{AnyQueue, SingleQueue};
 pub use bound::{Amount, Bound, Holder};
 pub use client::{Client, ClientKind, Credentials};
-pub use client_errors::ClientErrors;
+pub use client_errors::{ClientErrors, ErrorDetails};
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
 pub use count::Count;
@@ -188,13 +196,6 @@ pub trait Queue: Send + Sync + 'static {
         async { self.depth().await.map_err(DepthError::decode) }
     }
 
-    /// Ties this client to the topic or stream that has the name now. If the server later has another one of that name,
-    /// [`depth_or_gone`](Self::depth_or_gone) says that the queue is gone. Call it before the queue has subscribers.
-    #[doc(hidden)]
-    fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
-        async { Ok(()) }
-    }
-
     /// Keeps messages for a group that subscribes later. Only a backend that routes each message to the groups that
     /// exist at that moment needs to act.
     fn declare_group(&self, _group: &str) -> impl Future<Output = Result<(), QueueError>> + Send {
@@ -206,58 +207,22 @@ pub trait Queue: Send + Sync + 'static {
         async { Ok(None) }
     }
 
-    /// What can limit its clients while the server idles.
-    #[doc(hidden)]
+    /// What can limit this client while its server idles, such as a pool of connections. If one of these explains why a
+    /// load fell behind, the report names it and does not blame the server.
     fn bounds(&self) -> Vec<Bound> {
         Vec::new()
     }
 
-    /// How each group with members in this process divides the partitions. Empty if consumers own no partitions.
-    #[doc(hidden)]
+    /// How each group with members in this process divides the partitions, as those members know it. A run begins its load
+    /// when all are balanced, and reports consumers without a partition. Empty if consumers own no partitions.
     fn assignments(&self) -> Vec<Assignment> {
         Vec::new()
     }
 
-    /// Asks each server how it has divided the partitions among the members of `group`, in all processes. Empty if
-    /// consumers own no partitions, or the server does not tell.
-    #[doc(hidden)]
+    /// Asks each server how it has divided the partitions among the members of `group`, in all processes. A run begins its
+    /// load when they are balanced. Empty if consumers own no partitions, or the server does not tell.
     fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<Assignment>> + Send {
         async { Vec::new() }
-    }
-
-    /// How a failed message is retried, in the report's words, if the settings choose another way than the usual one.
-    #[doc(hidden)]
-    fn retry_method(&self) -> Option<&'static str> {
-        None
-    }
-
-    /// Makes the server keep each new message from consumers for `delay`. Call it before the queue has clients.
-    #[doc(hidden)]
-    fn delay_messages(&self, _delay: Duration) -> Result<(), QueueError> {
-        Err(QueueError::Failed { backend: self.backend(), reason: "cannot delay messages".to_owned() })
-    }
-
-    /// Says how many messages each subscriber works on at once. Call it before the queue has subscribers.
-    #[doc(hidden)]
-    fn set_concurrency(&self, _workers: usize) {}
-
-    /// The name under which another queue of this server can send its dead letters here, if the server can move them.
-    #[doc(hidden)]
-    fn dead_letter_address(&self) -> Option<&str> {
-        None
-    }
-
-    /// Has the server move each [rejected](Delivery::reject) message to `address`. Returns false unless it does that
-    /// without loss. Call it before the queue has clients.
-    #[doc(hidden)]
-    fn send_dead_letters_to(&self, _address: &str) -> bool {
-        false
-    }
-
-    /// Holds a snapshot of the database for `duration`, as a long transaction of another client would.
-    #[doc(hidden)]
-    fn hold_snapshot(&self, _duration: Duration) -> impl Future<Output = Result<(), QueueError>> + Send {
-        async { Err(QueueError::Failed { backend: self.backend(), reason: "has no snapshots".to_owned() }) }
     }
 
     /// Counters of this client since it was opened; for a composite also each child's.
@@ -296,17 +261,18 @@ pub trait Publisher: Clone + Send + Sync + 'static {
         token: Token,
     ) -> impl Future<Output = Result<Submitted, PublishError>> + Send;
 
-    /// Fails if the queue is known not to take a message of this size. Sends nothing and counts nothing. A server may
-    /// still refuse a message that passes.
-    #[doc(hidden)]
+    /// Tells whether a message is too large, without sending or counting it. The pipeline learns from it by how much to
+    /// shorten a dead letter. A server may still refuse a message that passes.
+    ///
+    /// # Errors
+    /// The queue is known not to take a message of this size.
     fn check_size(&self, _message: &Message) -> Result<(), Oversize> {
         Ok(())
     }
 
     /// As [`publish`](Self::publish), but a queue in this process may let its consumers sleep until
-    /// [`wake_consumers`](Self::wake_consumers). A wake-up costs many times what a message does. The queue wakes them by
-    /// itself before it waits for room.
-    #[doc(hidden)]
+    /// [`wake_consumers`](Self::wake_consumers), since a wake-up costs many times what a message does. It must wake them
+    /// before it waits for room. A queue with a server keeps the default, of this method and of the next three.
     #[inline]
     fn publish_quietly(
         &self,
@@ -316,21 +282,20 @@ pub trait Publisher: Clone + Send + Sync + 'static {
         self.publish(message, token)
     }
 
-    /// Whether [`store_group`](Self::store_group) can store anything.
-    #[doc(hidden)]
+    /// Whether this publisher implements [`store_group`](Self::store_group).
     fn stores_groups(&self) -> bool {
         false
     }
 
-    /// Publishes messages quietly, in order and under one lock, until one would have to wait or be refused. Returns how
-    /// many it stored, which are acknowledged. It may have taken one more from `group`, which counts nowhere.
-    #[doc(hidden)]
+    /// Stores several messages at once, in order and without waking consumers, until one would have to wait or be refused.
+    /// Returns how many it stored, which are acknowledged. It may drop the first one that it does not store: the caller
+    /// publishes that one again.
     fn store_group(&self, _group: impl Iterator<Item = Message>) -> usize {
         0
     }
 
-    /// Wakes consumers for the messages that were published quietly. Call it before you wait for anything else.
-    #[doc(hidden)]
+    /// Wakes consumers for the messages of [`publish_quietly`](Self::publish_quietly) and
+    /// [`store_group`](Self::store_group). Their caller calls it before it waits for anything else.
     fn wake_consumers(&self) {}
 
     /// Publishes messages from the front of `batch`, in order, until the client refuses one. The rest stay in `batch`.
@@ -400,14 +365,14 @@ pub trait Delivery: Send + 'static {
         None
     }
 
-    /// Where an operator finds the message, in its server's terms. A composite names the copy that it delivered.
-    #[doc(hidden)]
+    /// Where an operator finds the message, in its server's terms. The pipeline puts it into a header of the message's
+    /// dead letter. The default gives the [`position`](Self::position).
     fn origin(&self) -> Option<String> {
         self.position().map(|Position { partition, offset }| format!("partition {partition} offset {offset}"))
     }
 
-    /// The message's partition, if the backend has several that can fail separately.
-    #[doc(hidden)]
+    /// The message's partition, if the backend has several that can fail separately. A run then notices a fault that stops
+    /// only some of them.
     fn partition(&self) -> Option<u32> {
         None
     }
@@ -436,22 +401,13 @@ pub trait Delivery: Send + 'static {
     /// Asks the backend to redeliver the message, after `delay` if the backend supports delays.
     fn nack(self, delay: Duration) -> impl Future<Output = Result<(), AckError>> + Send;
 
-    /// Like [`nack`](Self::nack), but through the server where a nack stays inside the client. A RabbitMQ stream does
-    /// not support it.
-    #[doc(hidden)]
+    /// Asks for another attempt at a job that failed, after `backoff`. The default is [`nack`](Self::nack). Override it if
+    /// your nack keeps the message inside the client, so that a retry passes through the server.
     fn retry_after(self, backoff: Duration) -> impl Future<Output = Result<(), AckError>> + Send
     where
         Self: Sized,
     {
         self.nack(backoff)
-    }
-
-    /// Makes the message a dead letter. Call it only after [`Queue::send_dead_letters_to`] returned true.
-    #[doc(hidden)]
-    fn reject(self)
-    where
-        Self: Sized,
-    {
     }
 }
 
@@ -465,32 +421,21 @@ pub struct Position {
 }
 
 /// Receives the outcomes of published messages, on the thread that learns them. Must not block.
-pub trait Completions: Send + Sync + 'static {
+pub trait Completions: Any + Send + Sync {
     /// Called exactly once for every token that was [`Submitted::Pending`].
     fn complete(&self, token: Token, outcome: Outcome);
 
-    /// As [`complete`](Self::complete), from a backend that knows the message's partition.
-    #[doc(hidden)]
+    /// Call this in place of [`complete`](Self::complete) if you know the message's
+    /// [partition](Delivery::partition).
     fn complete_in(&self, token: Token, outcome: Outcome, _partition: Option<u32>) {
         self.complete(token, outcome);
     }
 
-    /// As [`complete`](Self::complete), for a message that a child of a composite refused as too large while others may
-    /// have it. The outcome is unknown, but no child has failed.
-    #[doc(hidden)]
+    /// Call this in place of [`complete`](Self::complete) if your queue writes to several others, of which one refused the
+    /// message as too large while others may have it. The outcome is unknown, but the pipeline counts no failure of the queue.
     fn complete_too_large_for_some(&self, token: Token) {
         self.complete(token, Outcome::Unknown(UnknownReason::Partial));
     }
-
-    /// Whether [`stored_at`](Self::stored_at) is worth the time that it takes to read a place from a response.
-    #[doc(hidden)]
-    fn wants_places(&self) -> bool {
-        false
-    }
-
-    /// Where the server has stored a message. It comes before the message's outcome.
-    #[doc(hidden)]
-    fn stored_at(&self, _token: Token, _place: service::Place) {}
 
     /// Takes the outcomes that one response of the server brought. An implementation must exhaust `outcomes`.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {

@@ -1,6 +1,7 @@
 //! The words that people use for a backend, beside its name.
 
-use crate::Client;
+use crate::message::Message;
+use crate::{Client, Memory};
 
 /// What another word for a backend means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,17 +17,13 @@ pub enum Meaning {
 macro_rules! names {
     ($($(#[cfg($gate:meta)])? $variant:ident($client:ty)),+ $(,)?) => {
         const BY_BACKEND: &[(&str, &[(&str, Meaning)])] = &[
-            words_of::<crate::Memory<crate::message::Message>>(),
-            $($(#[cfg($gate)])? words_of::<$client>()),+
+            (Memory::<Message>::NAME, Memory::<Message>::OTHER_NAMES),
+            $($(#[cfg($gate)])? (<$client>::NAME, <$client>::OTHER_NAMES)),+
         ];
     };
 }
 
 with_clients!(names);
-
-const fn words_of<C: Client>() -> (&'static str, &'static [(&'static str, Meaning)]) {
-    (C::NAME, C::OTHER_NAMES)
-}
 
 /// Each word in lower case, with its meaning and its backend.
 pub fn all() -> impl Iterator<Item = (&'static str, Meaning, &'static str)> {

@@ -154,6 +154,20 @@ impl Nats {
             })
         })
     }
+
+    /// See [`AnyQueue::pin_identity`](crate::AnyQueue::pin_identity).
+    pub fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
+        compiled_here(self.inner.pin_identity())
+    }
+
+    /// See [`built_in::delay_messages`](crate::built_in::delay_messages).
+    pub(crate) fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
+        if !self.inner.config.schedules {
+            return Err(config::setting("schedules", "must be true for delayed messages"));
+        }
+        *self.inner.delay.lock() = Some(delay);
+        Ok(())
+    }
 }
 
 impl Inner {
@@ -430,18 +444,6 @@ impl Queue for Nats {
             }
             depth
         })
-    }
-
-    fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
-        compiled_here(self.inner.pin_identity())
-    }
-
-    fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
-        if !self.inner.config.schedules {
-            return Err(config::setting("schedules", "must be true for delayed messages"));
-        }
-        *self.inner.delay.lock() = Some(delay);
-        Ok(())
     }
 
     fn client_errors(&self) -> crate::ClientErrors {

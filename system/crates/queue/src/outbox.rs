@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::counters::Counters;
 use crate::message::Message;
+use crate::places::SinkOfPlaces;
 use crate::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
 
 #[cfg(feature = "stock-clients")]
@@ -185,10 +186,10 @@ impl Outbox {
         waiting.is_closed && waiting.messages.is_empty()
     }
 
-    /// See [`Completions::wants_places`].
+    /// The sink, if it wants to know where the server has stored each message.
     #[allow(dead_code, reason = "a build may have no backend with places")]
-    pub(crate) fn sink_of_places(&self) -> Option<&dyn Completions> {
-        self.completions.wants_places().then_some(&*self.completions)
+    pub(crate) fn sink_of_places(&self) -> Option<&SinkOfPlaces> {
+        SinkOfPlaces::recognise(&*self.completions)
     }
 
     /// Reports the outcomes of messages that were taken, and frees their slots.

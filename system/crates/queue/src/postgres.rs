@@ -211,6 +211,26 @@ impl Postgres {
         let counts: Vec<u64> = fields.iter().filter_map(|field| field.parse().ok()).collect();
         counts.try_into().map_err(|_| failed(&format!("want two counts, got {fields:?}")).into())
     }
+
+    /// See [`built_in::delay_messages`](crate::built_in::delay_messages).
+    pub(crate) fn delay_messages(&self, delay: Duration) {
+        *self.delay.lock() = delay;
+    }
+
+    /// See [`built_in::set_concurrency`](crate::built_in::set_concurrency).
+    pub fn set_concurrency(&self, workers: usize) {
+        *self.concurrency.lock() = Some(workers);
+    }
+
+    /// See [`built_in::hold_snapshot`](crate::built_in::hold_snapshot).
+    pub(crate) async fn hold_snapshot(&self, duration: Duration) -> Result<(), QueueError> {
+        let session = Control::default();
+        session.query(&self.config, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await?;
+        tokio::time::sleep(duration).await;
+        // A savepoint is refused outside a transaction, so this fails if the server has ended ours.
+        let ended = session.query(&self.config, "SAVEPOINT held; COMMIT").await;
+        ended.map(drop).map_err(|error| failed(&format!("the long transaction ended early: {error}")))
+    }
 }
 
 impl Queue for Postgres {
@@ -329,24 +349,6 @@ impl Queue for Postgres {
 
     fn client_errors(&self) -> crate::ClientErrors {
         self.connections.counters.errors.read()
-    }
-
-    fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
-        *self.delay.lock() = delay;
-        Ok(())
-    }
-
-    fn set_concurrency(&self, workers: usize) {
-        *self.concurrency.lock() = Some(workers);
-    }
-
-    async fn hold_snapshot(&self, duration: Duration) -> Result<(), QueueError> {
-        let session = Control::default();
-        session.query(&self.config, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await?;
-        tokio::time::sleep(duration).await;
-        // A savepoint is refused outside a transaction, so this fails if the server has ended ours.
-        let ended = session.query(&self.config, "SAVEPOINT held; COMMIT").await;
-        ended.map(drop).map_err(|error| failed(&format!("the long transaction ended early: {error}")))
     }
 
     fn bounds(&self) -> Vec<Bound> {

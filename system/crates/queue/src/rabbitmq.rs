@@ -207,6 +207,17 @@ impl Rabbitmq {
         self.connections.spawn(consumer.run(connection));
         Ok(context)
     }
+
+    /// See [`built_in::dead_letter_address`](crate::built_in::dead_letter_address).
+    pub(crate) fn dead_letter_address(&self) -> &str {
+        &self.config.exchange
+    }
+
+    /// See [`built_in::send_dead_letters_to`](crate::built_in::send_dead_letters_to).
+    pub(crate) fn send_dead_letters_to(&self, address: &str) -> bool {
+        self.queues.lock().dead_letter_exchange = self.keeps_dead_letters.then(|| address.to_owned());
+        self.keeps_dead_letters
+    }
 }
 
 impl Queue for Rabbitmq {
@@ -314,15 +325,6 @@ impl Queue for Rabbitmq {
             return Ok(Depth::default());
         }
         Ok(Depth { ready: Some(ready.into()), unacknowledged: Some(self.unacknowledged.load(Relaxed)) })
-    }
-
-    fn dead_letter_address(&self) -> Option<&str> {
-        Some(&self.config.exchange)
-    }
-
-    fn send_dead_letters_to(&self, address: &str) -> bool {
-        self.queues.lock().dead_letter_exchange = self.keeps_dead_letters.then(|| address.to_owned());
-        self.keeps_dead_letters
     }
 
     fn client_errors(&self) -> crate::ClientErrors {

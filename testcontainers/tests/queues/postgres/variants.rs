@@ -7,7 +7,7 @@ use queuebench_queue::guest::{discard, examine};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
     Acknowledge, AnyQueue, Delivery as _, Durability, Outcome, Producer, Queue as _, QueueConfig, QueueError,
-    RejectReason, SubscribeOptions, Subscriber as _,
+    RejectReason, SingleQueue, SubscribeOptions, Subscriber as _,
 };
 use queuebench_testcontainers::{Running, StartOptions, install_pgmq};
 use serde_json::{Value, json};
@@ -112,7 +112,8 @@ async fn a_busy_consumer_leaves_new_rows_to_others_and_prefetches_from_a_backlog
     let server = server("postgres", Durability::ProcessCrash).await;
     for client in ["tuned", "stock"] {
         let queue = config(&server, json!({ "client": client, "table": client })).open().await.unwrap();
-        queue.set_concurrency(1);
+        let AnyQueue::Single(SingleQueue::Postgres(postgres)) = &queue else { panic!("{queue:?}") };
+        postgres.set_concurrency(1);
         let mut busy = queue.subscriber(options(10)).await.unwrap();
         let mut receive = async || timeout(PATIENCE, busy.recv()).await.expect(client).unwrap();
         publish(&queue, 1).await;

@@ -1,6 +1,6 @@
 //! Holds what a profile asks of its consumers against what a subject's backend states, before its server starts.
 
-use queuebench_queue::Abilities;
+use queuebench_queue::{Abilities, BuiltInAbilities as _};
 
 use super::{Endpoints, SubjectRequest, configure_at};
 use crate::profile::{Consumer, EventKind, Profile};
@@ -46,9 +46,9 @@ impl SubjectRequest {
 /// The first thing that `[consumer]` asks of a client, and that it cannot do.
 fn missing_ability(can: &Abilities, consumer: &Consumer, profile: &Profile) -> Option<String> {
     let regroups = consumer.has_event(EventKind::Join) || consumer.has_event(EventKind::Leave);
-    let reason = if !consumer.delay.0.is_zero() && !can.delays {
+    let reason = if !consumer.delay.0.is_zero() && !can.delays() {
         "`consumer.delay` needs delayed messages, which this client cannot send"
-    } else if profile.has_long_transaction() && !can.holds_snapshots {
+    } else if profile.has_long_transaction() && !can.holds_snapshots() {
         "a long-transaction needs a queue in a database"
     } else if consumer.fails() && can.retry.is_none() {
         "consumers that fail need retries, which this client cannot ask for"

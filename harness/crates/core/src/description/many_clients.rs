@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_queue::Footprint;
+use queuebench_queue::{BuiltInAbilities as _, Footprint};
 
 use super::{Family, SubjectRequest};
 use crate::profile::Profile;
@@ -53,7 +53,7 @@ impl SubjectRequest {
     /// What its topics and clients cost; `None` if its clients cannot share threads.
     fn footprint(&self, profile: &Profile) -> Option<Footprint> {
         match self.backend.family() {
-            Family::Queue | Family::Composite => Some(self.abilities(profile).footprint),
+            Family::Queue | Family::Composite => Some(self.abilities(profile).footprint()),
             Family::InProcessQueue => Some(Footprint {
                 files: [0; 3],
                 time_for_topic: Duration::ZERO,

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use queuebench_model::{Doubt, Fact, Outcome, Trial};
-use queuebench_queue::{ClientErrors, QueueError};
+use queuebench_queue::{ClientErrors, ErrorDetails as _, QueueError};
 
 use crate::description::custom;
 use crate::envelope::HEADER_NAME;

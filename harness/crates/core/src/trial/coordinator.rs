@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use queuebench_model::{Doubt, Trial};
-use queuebench_queue::{ClientErrors, Queue, Storage};
+use queuebench_queue::{ClientErrors, ErrorDetails as _, Queue, Storage};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use queuebench_model::Holding;
 use queuebench_queue::composite::{ChildSet, CopyWatcher};
 use queuebench_queue::message::MessageId;
-use queuebench_queue::{ClientErrors, DepthError, Queue, RejectReason, SingleQueue};
+use queuebench_queue::{ClientErrors, DepthError, ErrorDetails as _, Queue, RejectReason, SingleQueue};
 use tokio::time::{sleep, timeout};
 
 use super::arrival::RECOVERY;

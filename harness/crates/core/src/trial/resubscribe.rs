@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use queuebench_queue::{ClientErrors, QueueError};
+use queuebench_queue::{ClientErrors, ErrorDetails as _, QueueError};
 use tokio::time::{sleep, timeout};
 
 use super::consumer::RETRY_PAUSE;

@@ -11,7 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::{
     Abilities, AnyQueue, Assignment, Bound, ClientErrors, Composite, Depth, DepthError, Producer, Promise,
-    Queue, QueueConfig, QueueError, SingleQueue, Statistics, Storage, SubscribeOptions,
+    Queue, QueueConfig, QueueError, SingleQueue, Statistics, Storage, SubscribeOptions, built_in,
 };
 
 use super::TrialError;
@@ -25,7 +25,7 @@ const DEAD_LETTERS_IN_FLIGHT: usize = 256;
 
 pub(super) type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 
-/// The methods of [`Queue`] that a trial needs, and its clients' loops.
+/// What a trial needs of [`Queue`] and of [`built_in`], and its clients' loops.
 pub(crate) trait Topic: Send + Sync {
     fn receivers(&self) -> &dyn Receivers;
     /// The queue, if it writes to several children.
@@ -89,7 +89,6 @@ fn usual_abilities(queue: &impl Queue) -> Abilities {
     let usual =
         QueueConfig::fresh(queue.backend(), &QueueSpec { address: None, ..QueueSpec::new("usual", "") });
     let mut abilities = usual.map(|config| config.abilities()).unwrap_or_default();
-    abilities.retry = queue.retry_method().or(abilities.retry);
     // These two depend on the unknown settings, so the defaults must not be blamed for a result.
     abilities.unacknowledged_limit = None;
     abilities.linger = Duration::ZERO;
@@ -167,23 +166,23 @@ impl<Q: Queue> Topic for Erased<Q> {
     }
 
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
-        self.queue.delay_messages(delay)
+        built_in::delay_messages(&*self.queue, delay)
     }
 
     fn set_concurrency(&self, workers: usize) {
-        self.queue.set_concurrency(workers);
+        built_in::set_concurrency(&*self.queue, workers);
     }
 
     fn dead_letter_address(&self) -> Option<&str> {
-        self.queue.dead_letter_address()
+        built_in::dead_letter_address(&*self.queue)
     }
 
     fn send_dead_letters_to(&self, address: &str) -> bool {
-        self.queue.send_dead_letters_to(address)
+        built_in::send_dead_letters_to(&*self.queue, address)
     }
 
     fn hold_snapshot(&self, duration: Duration) -> Pending<'_, ()> {
-        Box::pin(self.queue.hold_snapshot(duration))
+        Box::pin(built_in::hold_snapshot(&*self.queue, duration))
     }
 
     fn declare_group<'a>(&'a self, group: &'a str) -> Pending<'a, ()> {

@@ -9,13 +9,23 @@ use crate::driver::Driven;
 use crate::names::Meaning;
 use crate::{Abilities, Durability, QueueError};
 
-pub(super) const RETRY_BY_RELEASE: &str = "a release after the backoff, while its consumer fetches nothing";
+const RETRY_BY_RELEASE: &str = "a release after the backoff, while its consumer fetches nothing";
 const RETRY_IN_CONSUMER: &str =
     "redelivery inside the consumer, holding a prefetch slot and the partition's commit meanwhile";
 
+impl Kafka {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("redpanda", Meaning::Compatible)];
+
+    /// Gives `client` a transactional id of its own, since producers with the same one fence each other.
+    pub(crate) fn distinguish(config: &mut KafkaConfig, client: &str) {
+        if let Some(transactions) = &mut config.transactions {
+            transactions.transactional_id.push_str(&format!("-{client}"));
+        }
+    }
+}
+
 impl Client for Kafka {
     const NAME: &'static str = BACKEND;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("redpanda", Meaning::Compatible)];
     type Config = KafkaConfig;
 
     async fn connect(config: KafkaConfig) -> Result<Self, QueueError> {
@@ -96,13 +106,6 @@ impl Client for Kafka {
         if number > 0 {
             config.topic.push_str(&format!("-{number}"));
             Self::distinguish(config, &format!("topic-{number}"));
-        }
-    }
-
-    /// Producers with one transactional id fence each other.
-    fn distinguish(config: &mut KafkaConfig, client: &str) {
-        if let Some(transactions) = &mut config.transactions {
-            transactions.transactional_id.push_str(&format!("-{client}"));
         }
     }
 

@@ -18,6 +18,7 @@ use super::native::{self, Persisted};
 use super::stats::ClientStatus;
 use super::topic_limit::TopicLimit;
 use super::transaction::Transaction;
+use crate::places::SinkOfPlaces;
 use crate::service::Place;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
@@ -115,10 +116,10 @@ impl ProducerContext for Reports {
             self.limit.note_stored(message.key().unwrap_or_default());
         }
         if outcome == Outcome::Acknowledged
-            && self.sink.wants_places()
+            && let Some(sink) = SinkOfPlaces::recognise(&*self.sink)
             && let Some(place) = place_of(message)
         {
-            self.sink.stored_at(token, place);
+            sink.stored_at(token, place);
         }
         match &self.transaction {
             Some(transaction) => transaction.delivered(token, outcome),

@@ -55,10 +55,6 @@ impl Driver for StockKafka {
         Kafka::abilities(config)
     }
 
-    fn changed_defaults(config: &KafkaConfig) -> Vec<String> {
-        Kafka::changed_defaults(config)
-    }
-
     fn check(config: &KafkaConfig) -> Result<(), QueueError> {
         config.validate()
     }
@@ -70,7 +66,7 @@ impl Driver for StockKafka {
         Ok(Self(Kafka::open(tuned).await?, Producers::default()))
     }
 
-    fn fatal_error() -> Option<String> {
+    fn fatal_error(&self) -> Option<String> {
         token::lapse()
     }
 

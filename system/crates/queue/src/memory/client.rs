@@ -9,9 +9,12 @@ use crate::{Abilities, QueueError};
 /// The minimum capacity: at 10,000/s, enough for consumers to stall for a second.
 const CAPACITY: usize = 10_000;
 
+impl Memory<Message> {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("in-memory", Meaning::Same)];
+}
+
 impl Client for Memory<Message> {
     const NAME: &'static str = BACKEND;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("in-memory", Meaning::Same)];
     type Config = MemoryConfig;
 
     async fn connect(config: MemoryConfig) -> Result<Self, QueueError> {

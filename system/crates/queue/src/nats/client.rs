@@ -11,10 +11,13 @@ use crate::driver::Driven;
 use crate::names::Meaning;
 use crate::{Abilities, Durability, Limit, QueueError};
 
+impl Nats {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("jetstream", Meaning::Same)];
+}
+
 impl Client for Nats {
     const NAME: &'static str = BACKEND;
     const KNOWS_IDS: bool = true;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("jetstream", Meaning::Same)];
     type Config = NatsConfig;
 
     fn connect(config: NatsConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {

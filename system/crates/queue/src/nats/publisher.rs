@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::publish_connection::PublishConnection;
 use super::{Inner, headers};
 use crate::message::Message;
+use crate::places::SinkOfPlaces;
 use crate::service::{Place, Published};
 use crate::{Completions, Outcome, Oversize, PublishError, Publisher, Submitted, Token};
 
@@ -90,7 +91,7 @@ impl Publisher for NatsPublisher {
 /// A publisher's completions sink and the number of its messages in flight.
 pub(super) struct Owner {
     completions: Arc<dyn Completions>,
-    wants_places: bool,
+    places: Option<SinkOfPlaces>,
     /// Present if the messages go to somebody's service.
     pub(super) published: Option<Published>,
     outstanding: AtomicU64,
@@ -100,7 +101,7 @@ pub(super) struct Owner {
 impl Owner {
     pub(super) fn new(completions: Arc<dyn Completions>) -> Self {
         Self {
-            wants_places: completions.wants_places(),
+            places: SinkOfPlaces::recognise(&*completions).cloned(),
             completions,
             published: None,
             outstanding: AtomicU64::new(0),
@@ -130,10 +131,10 @@ impl Owner {
         if let Some(published) = &self.published {
             published.note_stored(|| super::response::stream_and_sequence(response));
         }
-        if self.wants_places
+        if let Some(places) = &self.places
             && let Some(sequence) = super::response::sequence(response)
         {
-            self.completions.stored_at(token, Place { partition: 0, offset: sequence.into() });
+            places.stored_at(token, Place { partition: 0, offset: sequence.into() });
         }
     }
 

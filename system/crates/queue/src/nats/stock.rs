@@ -73,10 +73,6 @@ impl Driver for StockNats {
         Nats::abilities(config)
     }
 
-    fn changed_defaults(config: &NatsConfig) -> Vec<String> {
-        Nats::changed_defaults(config)
-    }
-
     fn check(config: &NatsConfig) -> Result<(), QueueError> {
         config.validate()
     }

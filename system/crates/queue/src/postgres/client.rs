@@ -12,14 +12,17 @@ use crate::{Abilities, Durability, QueueError};
 
 impl crate::service::Broker for Postgres {}
 
-impl Client for Postgres {
-    const NAME: &'static str = BACKEND;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[
+impl Postgres {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[
         ("postgresql", Meaning::Same),
         ("pg", Meaning::Same),
         ("pgmq", Meaning::Preset { key: "kind", value: "pgmq" }),
         ("postgres-stock", Meaning::Preset { key: "client", value: "stock" }),
     ];
+}
+
+impl Client for Postgres {
+    const NAME: &'static str = BACKEND;
     type Config = PostgresConfig;
 
     fn connect(config: PostgresConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {

@@ -166,9 +166,12 @@ pub(super) fn setting(setting: &'static str, reason: &str) -> QueueError {
     QueueError::Setting { backend: BACKEND, setting, reason: reason.to_owned() }
 }
 
+impl Rabbitmq {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("rabbit", Meaning::Same)];
+}
+
 impl Client for Rabbitmq {
     const NAME: &'static str = BACKEND;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("rabbit", Meaning::Same)];
     type Config = RabbitmqConfig;
 
     fn connect(config: RabbitmqConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {

@@ -9,10 +9,13 @@ use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
 use crate::{Abilities, ClientKind, QueueError};
 
+impl Redis {
+    pub(crate) const OTHER_NAMES: &'static [(&'static str, Meaning)] =
+        &[("valkey", Meaning::Preset { key: "server", value: "valkey" })];
+}
+
 impl Client for Redis {
     const NAME: &'static str = BACKEND;
-    const OTHER_NAMES: &'static [(&'static str, Meaning)] =
-        &[("valkey", Meaning::Preset { key: "server", value: "valkey" })];
     type Config = RedisConfig;
 
     fn connect(config: RedisConfig) -> impl Future<Output = Result<Self, QueueError>> + Send {

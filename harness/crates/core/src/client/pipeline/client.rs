@@ -17,7 +17,8 @@ use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason,
+    Completions, ErrorDetails as _, Outcome, PublishError, Publisher, RejectReason, Submitted, Token,
+    UnknownReason,
 };
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;

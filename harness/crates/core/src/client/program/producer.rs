@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    ClientErrors, Completions, DepthError, Outcome, PublishError, Publisher, RejectReason, Submitted, Token,
-    UnknownReason,
+    ClientErrors, Completions, DepthError, ErrorDetails as _, Outcome, PublishError, Publisher, RejectReason,
+    Submitted, Token, UnknownReason,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::unix::OwnedWriteHalf;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use queuebench_queue::message::{Message, MessageId};
+use queuebench_queue::places::{Places, SinkOfPlaces};
 use queuebench_queue::service::Place;
 use queuebench_queue::{
     Completions, Outcome, PublishError, Publisher, Queue, QueueError, SingleQueue, Submitted, Token,
@@ -45,11 +46,9 @@ impl Completions for Outcomes {
         self.settle(token, outcome);
         self.of_trial.complete(token, outcome);
     }
+}
 
-    fn wants_places(&self) -> bool {
-        self.under_way.has_group()
-    }
-
+impl Places for Outcomes {
     fn stored_at(&self, token: Token, place: Place) {
         if let Some((_, known)) = self.in_flight.lock().get_mut(&token.0) {
             *known = Some(place);
@@ -64,8 +63,13 @@ impl ServicePublisher {
             under_way: Arc::clone(&service.under_way),
             in_flight: Mutex::default(),
         });
+        let sink: Arc<dyn Completions> = if service.under_way.has_group() {
+            Arc::new(SinkOfPlaces(Arc::clone(&outcomes) as _))
+        } else {
+            Arc::clone(&outcomes) as _
+        };
         Ok(Self {
-            client: service.queue.publisher(Arc::clone(&outcomes) as _).await?,
+            client: service.queue.publisher(sink).await?,
             outcomes,
             messages: Arc::clone(&service.messages),
             id_header: service.config.terms().id_header,

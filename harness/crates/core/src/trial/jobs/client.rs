@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    AckError, Delivery, Outcome, Position, Producer, Publisher, SubscribeError, Subscriber,
+    AckError, Delivery, Outcome, Position, Producer, Publisher, SubscribeError, Subscriber, built_in,
 };
 
 /// The subscriber, and what it received.
@@ -73,7 +73,7 @@ impl<D: Delivery> Job for D {
     }
 
     fn reject(self: Box<Self>) {
-        Delivery::reject(*self);
+        built_in::reject(*self);
     }
 }
 

@@ -6,7 +6,7 @@ use futures_util::{FutureExt, poll};
 
 use super::*;
 use crate::memory::FullPolicy;
-use crate::{Delivery, SubscribeError, UnknownReason};
+use crate::{Delivery, ErrorDetails as _, SubscribeError, UnknownReason};
 
 #[tokio::test(start_paused = true)]
 async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
