@@ -7,7 +7,7 @@ use std::time::Duration;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
-use queuebench::queue::{DeliveryPromise, Durability, Outcome, Promise, QueueError, SubscribeOptions};
+use queuebench::queue::{Assignment, Bound, Holder, DeliveryPromise, Durability, Outcome, Promise, QueueError, SubscribeOptions};
 use queuebench::{Job, LoadTest};
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;
@@ -146,6 +146,20 @@ impl Driver for Channel {
         bug_in("remove");
         Ok(())
     }
+
+    fn fatal_error(&self) -> Option<String> {
+        bug_in("fatal_error").map(|_bug| "a planted bug".to_owned())
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        bug_in("bounds");
+        vec![Bound::messages(Holder::Consumer, 1_000, "consumers")]
+    }
+
+    async fn assignments_at_server(&self, _: &str) -> Vec<Assignment> {
+        bug_in("assignments_at_server");
+        Vec::new()
+    }
 }
 
 pub(super) fn over_channel(test: LoadTest) -> LoadTest {
@@ -188,7 +202,8 @@ async fn each_bug_in_each_function_has_its_outcome() {
 }
 
 async fn a_panic_fails_the_test_and_names_the_function() {
-    for method in ["fresh", "open", "promise", "producer", "consumer", "send", "receive", "ack", "remove"] {
+    let usual = ["fresh", "open", "promise", "producer", "consumer", "send", "receive", "ack", "remove"];
+    for method in usual.into_iter().chain(["fatal_error", "bounds", "assignments_at_server"]) {
         check(method, Bug::Panics, Some(&format!("`Driver::{method}` panicked: a planted bug"))).await;
     }
     check("handler", Bug::Panics, Some("the handler panicked: a planted bug")).await;
@@ -200,6 +215,7 @@ async fn a_function_that_stays_broken_fails_the_test() {
     for function in ["open", "producer", "consumer", "send", "receive", "ack", "handler", "operation"] {
         check(function, Bug::Fails, Some("a planted bug")).await;
     }
+    check("fatal_error", Bug::Fails, Some("a planted bug")).await;
     check("send", Bug::FailsLate, Some("failed to send the last 15 messages")).await;
     check("ack", Bug::FailsLate, Some("`Driver::ack` failed for the last 15 messages: a planted bug")).await;
     check("handler", Bug::Hangs, Some("the handler hangs")).await;
