@@ -7,7 +7,9 @@ use std::time::Duration;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
-use queuebench::queue::{Assignment, Bound, Holder, DeliveryPromise, Durability, Outcome, Promise, QueueError, SubscribeOptions};
+use queuebench::queue::{
+    Assignment, Bound, DeliveryPromise, Durability, Holder, Outcome, Promise, QueueError, SubscribeOptions,
+};
 use queuebench::{Job, LoadTest};
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;

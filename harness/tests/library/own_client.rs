@@ -1,5 +1,7 @@
 //! A team's own client on a server that the run starts and kills.
 
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
 use queuebench::finding::FindingKind;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
@@ -11,18 +13,26 @@ use queuebench_reports::record::Provisioner;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use super::{PAYLOAD, short};
+use super::{PAYLOAD, short, words};
 
 /// A Redis list as a queue.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct List {
     address: String,
     key: String,
+    /// In which pass of the warm-ups, from 1, the client sends each message twice. That breaks its promise.
+    repeats_in_pass: Option<u32>,
+    #[serde(skip)]
+    repeats: bool,
 }
+
+/// The passes of warm-ups that clients with `repeats_in_pass` have begun.
+static PASSES: AtomicU32 = AtomicU32::new(0);
 
 struct Connection {
     stream: BufReader<TcpStream>,
     key: String,
+    repeats: bool,
 }
 
 impl Connection {
@@ -58,14 +68,24 @@ impl Driver for List {
     type Receipt = ();
 
     fn fresh(spec: &QueueSpec<'_>) -> Self {
-        Self { address: spec.address.unwrap_or_default().to_owned(), key: spec.name.to_owned() }
+        Self {
+            address: spec.address.unwrap_or_default().to_owned(),
+            key: spec.name.to_owned(),
+            repeats_in_pass: None,
+            repeats: false,
+        }
     }
 
     fn among(config: &mut Self, number: u16) {
         config.key.push_str(&format!("-{number}"));
     }
 
-    async fn open(config: Self) -> DriverResult<Self> {
+    async fn open(mut config: Self) -> DriverResult<Self> {
+        if let Some(pass) = config.repeats_in_pass
+            && config.key.contains("-warm")
+        {
+            config.repeats = PASSES.fetch_add(1, Relaxed) + 1 == pass;
+        }
         Ok(config)
     }
 
@@ -82,6 +102,7 @@ impl Driver for List {
         Ok(Connection {
             stream: BufReader::new(TcpStream::connect(&self.address).await?),
             key: self.key.clone(),
+            repeats: self.repeats,
         })
     }
 
@@ -90,6 +111,9 @@ impl Driver for List {
         message: Message,
     ) -> DriverResult<impl Future<Output = Outcome> + use<>> {
         producer.ask("RPUSH", Some(&message.payload)).await?;
+        if producer.repeats {
+            producer.ask("RPUSH", Some(&message.payload)).await?;
+        }
         Ok(async { Outcome::Acknowledged })
     }
 
@@ -132,4 +156,16 @@ async fn it_meets_our_faults() {
         "{report}"
     );
     assert!("list".parse::<Backend>().is_err(), "the backend ends with its test");
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_promise_that_breaks_while_fresh_servers_warm_up_fails_the_test() {
+    // Each warm-up has one pass. The second is that of the fresh server of the soak test.
+    let keys = format!("{PAYLOAD}warm_up = '100ms'\nsubjects.list.repeats_in_pass = 2");
+    let (test, _folder) = short("fresh servers", &keys);
+    let report = test.with::<Driven<List>>().backends(["list"]).hold("1s").run().await.unwrap();
+    assert_eq!(PASSES.load(Relaxed), 2, "{report}");
+    assert!(!report.passed() && words(&report).contains("warm-up"), "{report}");
+    assert!(report.findings().iter().any(|finding| finding.kind() == FindingKind::PromiseBroken), "{report}");
 }

@@ -33,3 +33,28 @@ impl Profile {
         Some(schedule.slots() as f64)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_whole_file_goes_behind_the_stamp() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, [7; 100]).unwrap();
+        let path = file.path().display();
+        for (size, stamp, message_bytes) in [
+            ("", "", 148.0),
+            ("", "workload.stamp = 'header'", 100.0),
+            (", size = '200B'", "", 200.0),
+            (", size = '200B'", "workload.stamp = 'header'", 200.0),
+        ] {
+            let text = format!(
+                "name = 'a'\nworkload.payload = {{ kind = 'file', path = '{path}'{size} }}\n{stamp}\n\
+                 phase = [{{ name = 'a', model = 'open', rate = '10/s', duration = '1s' }}]"
+            );
+            let profile = Profile::parse(&text, "test").unwrap();
+            assert_eq!(profile.planned_bytes(&profile.phases[0]), Some(10.0 * message_bytes), "{text}");
+        }
+    }
+}
