@@ -67,7 +67,7 @@ pub struct Envelope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Received {
     /// Intact, and of this trial.
-    Whole(Envelope),
+    Intact(Envelope),
     /// Of another trial, another run or another program.
     Stray,
     /// Looks like one of ours, but was altered.
@@ -159,7 +159,7 @@ impl Envelope {
         if !is_of_this_trial {
             return Received::Stray;
         }
-        Received::Whole(Self {
+        Received::Intact(Self {
             trial_id,
             sequence: u64_at(head, offset::SEQUENCE),
             due: u64_at(head, offset::DUE),
@@ -260,8 +260,8 @@ mod tests {
 
     #[test]
     fn a_sealed_envelope_opens() {
-        assert_eq!(Envelope::open(&sealed(b"body"), 7), Received::Whole(envelope()));
-        assert_eq!(Envelope::open(&sealed(b""), 7), Received::Whole(envelope()));
+        assert_eq!(Envelope::open(&sealed(b"body"), 7), Received::Intact(envelope()));
+        assert_eq!(Envelope::open(&sealed(b""), 7), Received::Intact(envelope()));
     }
 
     #[test]
@@ -286,7 +286,7 @@ mod tests {
             let mut bytes = sealed(&body);
             let bit = at.index(bytes.len() * 8);
             bytes[bit / 8] ^= 1 << (bit % 8);
-            prop_assert!(!matches!(Envelope::open(&bytes, 7), Received::Whole(_)));
+            prop_assert!(!matches!(Envelope::open(&bytes, 7), Received::Intact(_)));
         }
     }
 

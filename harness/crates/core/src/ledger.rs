@@ -5,6 +5,9 @@
 //! Each producer records the outcome of its sequences ([`ProducerLedger`]), and each consumer what it received
 //! ([`ConsumerLedger`]). Nothing is shared while the load runs; [`Ledger::judge`] joins them afterwards. A sequence
 //! costs one bit per set (`SeqSet`), so 100 million messages stay below 40 MB.
+//!
+//! A *receipt* is one delivery to a consumer. A *promise* is a backend's delivery guarantee. A message is *resurrected*
+//! if it arrives although the queue refused it, and *stray* if this trial did not send it.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -103,7 +106,8 @@ impl Ledger {
     /// Messages that were missing at the drain deadline are in `lost`, but are no violation: they may only be late.
     pub fn judge(&self, promise: queue::Promise, groups: u16) -> Delivery {
         let mut delivery = self.count(promise, groups);
-        for violation in self.violations(&delivery, promise, groups, !self.drain_deadline_passed) {
+        let saw_end = !self.drain_deadline_passed;
+        for violation in self.violations(&delivery, promise, groups, saw_end) {
             delivery.violations.push(violation.sentence);
             delivery.verdict = DeliveryVerdict::Violated;
         }
@@ -180,7 +184,7 @@ impl Ledger {
         }
         if delivery.promise.ordered_per_key {
             // No queue promises order for a message that it redelivered or never acknowledged.
-            let excused = delivery.reordered_redelivered + self.overtaken_in_doubt();
+            let excused = delivery.reordered_redelivered + self.reordered_without_acknowledgement();
             add_violation(
                 &mut broken,
                 ViolationKind::Reordered,
@@ -202,7 +206,7 @@ impl Ledger {
 
     /// Counts the reordered messages whose publish was never acknowledged. They break no promise: the client had given
     /// them up, for example with a connection that it replaced, and a server keeps order only within one connection.
-    fn overtaken_in_doubt(&self) -> u64 {
+    fn reordered_without_acknowledgement(&self) -> u64 {
         let mut in_doubt = 0;
         for (id, overtaken) in self.consumers.iter().flat_map(|consumer| &consumer.overtaken) {
             if let Some(producer) = self.producers.get(id) {
@@ -473,7 +477,7 @@ mod tests {
         assert_eq!(whole.judge(promise, 1), verdict);
         assert_eq!(whole.consumers.iter().filter_map(|it| it.seen_of(0)).count(), 1);
         assert_eq!(
-            Vec::from_iter(whole.consumers[0].heard().flat_map(|(_, from)| from.repeated.iter())),
+            Vec::from_iter(whole.consumers[0].by_producer().flat_map(|(_, from)| from.repeated.iter())),
             [0, 1, 2]
         );
     }

@@ -33,7 +33,7 @@ mod worker;
 mod tests;
 
 /// How long a trial waits for operations in flight, where its load pauses or ends.
-const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

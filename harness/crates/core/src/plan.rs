@@ -84,7 +84,7 @@ impl PhasePlan {
     ///
     /// An open phase that is behind its schedule gets half the duration extra to catch up, at least 2 and at most 30
     /// seconds. Slots that remain then are never sent. A closed phase has no schedule, and gets no extra time.
-    pub(crate) fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
+    pub(crate) fn latest_end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
         let span = clock::nanos(duration);
         let overrun = match self.schedule {
             None => 0,

@@ -14,13 +14,13 @@ use queuebench_model::histograms::{HIGHEST_NS, new_histogram};
 use crate::clock::Nanos;
 
 mod by_due_time;
-mod handover;
+mod live_feed;
 mod outage_watch;
 mod routes;
 mod waits;
 mod windows;
 
-pub(crate) use handover::Handover;
+pub(crate) use live_feed::LiveFeed;
 pub(crate) use outage_watch::Heartbeat;
 pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
@@ -65,7 +65,7 @@ impl SendRecorder {
         self.schedule_lag[phase].saturating_record(lag.max(1));
         self.sent[phase] += 1;
         self.last_sent[phase] = now;
-        self.windows.count(now, lag);
+        self.windows.record(now, lag);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.send(due, now, self.blocked[phase]);
         }
@@ -76,7 +76,7 @@ impl SendRecorder {
         self.schedule_lag[phase].saturating_record_n(1, count);
         self.sent[phase] += count;
         self.last_sent[phase] = now;
-        self.windows.count_n(now, 0, count);
+        self.windows.record_n(now, 0, count);
     }
 }
 
@@ -113,17 +113,17 @@ impl AckRecorder {
     /// Records an acknowledgement at `now`, with its service time (from `sent`) and its response time (from `due`).
     pub(crate) fn acknowledge(&mut self, phase: usize, due: Nanos, sent: Nanos, now: Nanos) {
         self.service[phase].saturating_record(now.saturating_sub(sent).max(1));
-        self.respond(phase, due, now);
+        self.record_response_time(phase, due, now);
     }
 
     /// Records the response time (from `due`) of a message that is acknowledged at `now`. A closed phase calls this in
     /// place of `acknowledge`, and so records no separate service time.
     #[inline]
-    pub(crate) fn respond(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    pub(crate) fn record_response_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let response = now.saturating_sub(due);
         self.response[phase].saturating_record(response.max(1));
         self.last_acknowledged[phase] = now;
-        self.windows.count(now, response);
+        self.windows.record(now, response);
         self.windows.note_wait(phase, due, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.acknowledge(due, now);
@@ -139,14 +139,14 @@ impl AckRecorder {
     /// Counts a message of `phase` that was refused at `now`.
     pub(crate) fn reject(&mut self, phase: usize, now: Nanos) {
         self.rejected[phase] += 1;
-        self.windows.fail(now);
+        self.windows.count_failure(now);
         if let Some(counters) = self.windows.counters_of(phase) {
             counters.rejected.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Counts `count` messages of `phase` whose outcome stays unknown.
-    pub(crate) fn leave_unknown(&mut self, phase: usize, count: u64) {
+    pub(crate) fn count_unknown(&mut self, phase: usize, count: u64) {
         self.unknown[phase] += count;
         if let Some(counters) = self.windows.counters_of(phase) {
             counters.unknown.fetch_add(count, Ordering::Relaxed);
@@ -154,7 +154,7 @@ impl AckRecorder {
     }
 
     /// Counts a refused message as `reject` does, and also by its due time if the trial looks for faults or outages.
-    pub(crate) fn reject_due(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    pub(crate) fn reject_with_due_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.reject(phase, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.reject(due);
@@ -188,7 +188,7 @@ impl ReceiveRecorder {
     }
 
     /// Records that a worker began the first attempt at a job of `phase` at `now`. The job then leaves the backlog.
-    pub(crate) fn take(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    pub(crate) fn begin_job(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.note_taken(phase, due, now);
     }
 
@@ -202,7 +202,7 @@ impl ReceiveRecorder {
     /// Adds a receipt to the time series, the timeline and the record of outages.
     #[inline]
     fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
-        self.windows.count(now, now.saturating_sub(due));
+        self.windows.record(now, now.saturating_sub(due));
         self.windows.note_wait(phase, due, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.deliver(due, now);

@@ -19,6 +19,7 @@ mod barrier;
 mod blocks;
 mod bottleneck;
 mod bounds;
+mod client_pool;
 mod clocks;
 mod consumer;
 mod consumer_threads;
@@ -33,6 +34,7 @@ mod holdings;
 mod in_flight;
 mod jobs;
 mod measurement;
+mod outcomes;
 mod own_waits;
 mod pacer;
 mod phase;
@@ -43,7 +45,6 @@ mod receivers;
 mod resubscribe;
 mod sender;
 mod service;
-mod settlement;
 mod threads;
 mod timeline;
 mod topic;
@@ -51,7 +52,6 @@ mod upgrade;
 mod usage;
 mod users;
 pub(crate) mod witness;
-mod workers;
 
 pub use crate::trial_config::TrialConfig;
 pub use arrival::Arrival;
@@ -72,7 +72,7 @@ pub(crate) mod parts {
     pub(crate) use super::driver::{Driver, Threads};
     pub(crate) use super::pacer::Pacer;
     pub(crate) use super::phase::{
-        Halt, Inbox, Orders, PhaseOrder, ReplySender, SegmentOrder, all_answered, client_runtime,
+        Halt, Inbox, Orders, PhaseOrder, ReplySender, SegmentOrder, client_runtime, wait_for_replies,
     };
     pub(crate) use super::producer::ProducerResult;
     pub(crate) use super::usage::OwnUsage;
@@ -125,7 +125,7 @@ pub enum TrialError {
 }
 
 /// The timeout of every step outside the load: subscribing, flushing, closing.
-const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod simulation;

@@ -68,7 +68,7 @@ pub fn is_of_a_run(message: &Message) -> bool {
             continue;
         }
         let trial_id = u64_at(stamped.head(), offset::TRIAL_ID);
-        if matches!(stamped.open(trial_id), Received::Whole(_)) {
+        if matches!(stamped.open(trial_id), Received::Intact(_)) {
             return true;
         }
     }
@@ -163,7 +163,7 @@ mod tests {
         let message =
             Message { headers: envelope.seal_in_header(b"{}", BytesMut::new()), ..Message::new("{}") };
         let open = |message: &Message| Stamp::Header.find(message).open(7);
-        assert_eq!(open(&message), Received::Whole(envelope));
+        assert_eq!(open(&message), Received::Intact(envelope));
         assert!(is_of_a_run(&message) && !is_of_a_run(&Message::new("{}")));
         assert_eq!(Stamp::Header.find(&message).open(8), Received::Stray);
         assert_eq!(open(&Message::new("{}")), Received::Stray);

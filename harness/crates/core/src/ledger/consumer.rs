@@ -99,7 +99,7 @@ impl FromProducer {
 
     /// Counts a duplicate.
     #[cold]
-    fn repeat(&mut self, sequence: u64) {
+    fn count_duplicate(&mut self, sequence: u64) {
         self.duplicates += 1;
         self.repeated.insert(sequence);
     }
@@ -184,11 +184,11 @@ impl ConsumerLedger {
             }
         };
         if !from.seen.insert(sequence) {
-            from.repeat(sequence);
+            from.count_duplicate(sequence);
             return false;
         }
         if from.order.is_overtaken(key, self.keys, sequence) && self.keyless != Some(key as usize) {
-            self.reorder(producer, sequence, redelivered());
+            self.count_reordered(producer, sequence, redelivered());
         }
         true
     }
@@ -196,13 +196,13 @@ impl ConsumerLedger {
     /// Whether the message's producer sends to this topic and its key is in the plan.
     ///
     /// A consumer that works between receipt and acknowledgement does not call `receive`, but its separate steps:
-    /// `check_order`, `finish` and `duplicate`. It may pass them only messages for which this returns true.
+    /// `check_order`, `enter_as_received` and `count_duplicate`. It may pass them only messages for which this returns true.
     pub(crate) fn expects(&self, message: &Envelope) -> bool {
         message.key < self.keys && self.senders.binary_search(&message.producer).is_ok()
     }
 
     /// Returns the receipts from `producer`, and creates an empty entry at its first message.
-    fn heard_from(&mut self, producer: u16) -> &mut FromProducer {
+    fn entry_for(&mut self, producer: u16) -> &mut FromProducer {
         self.producers.entry(producer).or_insert_with(|| FromProducer::new(producer))
     }
 
@@ -211,16 +211,16 @@ impl ConsumerLedger {
     pub(crate) fn check_order(&mut self, message: &Envelope, is_redelivered: bool) {
         let Envelope { producer, key, sequence, .. } = *message;
         let keys = self.keys;
-        if self.heard_from(producer).order.is_overtaken(key, keys, sequence)
+        if self.entry_for(producer).order.is_overtaken(key, keys, sequence)
             && self.keyless != Some(key as usize)
         {
-            self.reorder(producer, sequence, is_redelivered);
+            self.count_reordered(producer, sequence, is_redelivered);
         }
     }
 
     /// Counts a reordered message. Unless it is a redelivery, its sequence is kept for the verdict and the evidence.
     #[cold]
-    fn reorder(&mut self, producer: u16, sequence: u64, is_redelivered: bool) {
+    fn count_reordered(&mut self, producer: u16, sequence: u64, is_redelivered: bool) {
         self.reordered += 1;
         if is_redelivered {
             self.reordered_redelivered += 1;
@@ -230,13 +230,13 @@ impl ConsumerLedger {
     }
 
     /// Enters a message as received, once its job is done.
-    pub(crate) fn finish(&mut self, message: &Envelope) {
-        self.heard_from(message.producer).seen.insert(message.sequence);
+    pub(crate) fn enter_as_received(&mut self, message: &Envelope) {
+        self.entry_for(message.producer).seen.insert(message.sequence);
     }
 
     /// Counts a further delivery of a message whose job is done.
-    pub(crate) fn duplicate(&mut self, message: &Envelope) {
-        self.heard_from(message.producer).repeat(message.sequence);
+    pub(crate) fn count_duplicate(&mut self, message: &Envelope) {
+        self.entry_for(message.producer).count_duplicate(message.sequence);
     }
 
     pub(crate) fn has_received(&self, producer: u16, sequence: u64) -> bool {
@@ -264,22 +264,22 @@ impl ConsumerLedger {
 
     /// Records which message was read at `position` (partition and offset) of a log. The verdict uses this to find a
     /// position that held different messages for different reads, as can happen after a failover.
-    pub(crate) fn read_at(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
+    pub(crate) fn note_log_position(&mut self, position: Position, message: &Envelope, is_redelivered: bool) {
         self.log.read(position, message.producer, message.sequence, is_redelivered);
     }
 
     /// Counts a message whose checksum is wrong.
-    pub(crate) fn corrupted_one(&mut self) {
+    pub(crate) fn count_corrupted(&mut self) {
         self.corrupted += 1;
     }
 
     /// Counts a message that is not of this trial.
-    pub(crate) fn stray_one(&mut self) {
+    pub(crate) fn count_stray(&mut self) {
         self.stray += 1;
     }
 
     /// Counts a stray message that another process sent by the same plan, which shows that a shard was started twice.
-    pub(crate) fn stray_of_same_plan(&mut self) {
+    pub(crate) fn count_stray_of_same_plan(&mut self) {
         self.stray += 1;
         self.of_same_plan += 1;
     }
@@ -290,7 +290,7 @@ impl ConsumerLedger {
         self.planned = self.planned.max(std::mem::take(&mut other.planned));
         self.latencies.absorb(&std::mem::take(&mut other.latencies));
         for (producer, theirs) in std::mem::take(&mut other.producers) {
-            let ours = self.heard_from(producer);
+            let ours = self.entry_for(producer);
             ours.repeated.absorb(&theirs.repeated);
             // A message that both have received is a duplicate too.
             let seen_by_both: SeqSet = ours.seen.iter_in(&theirs.seen).collect();
@@ -324,11 +324,11 @@ impl ConsumerLedger {
 
     /// Yields the number of each producer that this consumer has heard from, with the sequences received from it.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (u16, &SeqSet)> {
-        self.heard().map(|(producer, from)| (producer, &from.seen))
+        self.by_producer().map(|(producer, from)| (producer, &from.seen))
     }
 
     /// Yields the number of each producer that this consumer has heard from, with its receipts and duplicates.
-    pub(super) fn heard(&self) -> impl Iterator<Item = (u16, &FromProducer)> {
+    pub(super) fn by_producer(&self) -> impl Iterator<Item = (u16, &FromProducer)> {
         self.producers.iter().map(|(producer, from)| (*producer, from))
     }
 

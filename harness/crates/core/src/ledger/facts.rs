@@ -9,9 +9,9 @@ impl Ledger {
     /// Gives `trial` its counts, and the facts that decide whether the missing messages are lost.
     pub fn add_to(&self, trial: &mut Trial, promise: Promise, groups: u16) {
         let counts = self.count(promise, groups);
-        // `true` lists the missing messages as lost too. The trial itself decides whether they are, by
-        // `why_unfinished`.
-        let anomalies = self.violations(&counts, promise, groups, true);
+        // List the missing messages as lost too. The trial itself decides whether they are, by `why_unfinished`.
+        let saw_end = true;
+        let anomalies = self.violations(&counts, promise, groups, saw_end);
         trial.take_ledger(counts, anomalies, self.why_unfinished(trial, groups));
     }
 
@@ -23,7 +23,7 @@ impl Ledger {
                 Some(format!("the queue could not be read at the end: {error}"))
             }
             Some(Doubt::Unfinished(why) | Doubt::Unsettled(why)) => Some(why),
-            Some(Doubt::Uncounted) if self.has_newest(groups) => None,
+            Some(Doubt::Uncounted) if self.has_last_acknowledged_arrived(groups) => None,
             Some(Doubt::Uncounted) => Some("the backend does not tell whether it still has them".to_owned()),
             None if self.drain_deadline_passed && self.stopped => {
                 Some("the trial was interrupted".to_owned())
@@ -51,7 +51,7 @@ impl Ledger {
     ///
     /// For a queue that does not tell its depth, this shows that consumers saw its end. Earlier messages that are missing
     /// then count as lost.
-    fn has_newest(&self, groups: u16) -> bool {
+    fn has_last_acknowledged_arrived(&self, groups: u16) -> bool {
         let receipts = Receipts::in_ledger(self);
         for (&id, producer) in &self.producers {
             let newest =

@@ -19,8 +19,11 @@ impl KeyOrder {
     /// the number of keys in the load.
     #[inline]
     pub(super) fn is_overtaken(&mut self, key: u32, keys: u32, sequence: u64) -> bool {
-        let next =
-            if self.table.is_empty() { self.place_in_list(key, keys) } else { &mut self.table[key as usize] };
+        let next = if self.table.is_empty() {
+            self.entry_without_table(key, keys)
+        } else {
+            &mut self.table[key as usize]
+        };
         let is_overtaken = sequence < *next;
         *next = (sequence + 1).max(*next);
         is_overtaken
@@ -29,7 +32,7 @@ impl KeyOrder {
     /// Returns the entry of `key` while there is no table: its highest sequence plus one, or 0 for a new key. Switches
     /// to the table if the load has few keys, or the list is too long to search.
     #[inline(never)]
-    fn place_in_list(&mut self, key: u32, keys: u32) -> &mut u64 {
+    fn entry_without_table(&mut self, key: u32, keys: u32) -> &mut u64 {
         if keys <= SMALL_TABLE || self.list.len() >= LISTED_MAX {
             self.table = vec![0; keys as usize].into();
             for (key, next) in std::mem::take(&mut self.list) {

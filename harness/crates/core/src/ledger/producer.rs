@@ -29,8 +29,9 @@ impl ProducerLedger {
     /// Creates an empty ledger for a producer of `topic`. `producers` is the number of producers in the shard: the more
     /// there are, the more coarsely each keeps the times of its acknowledgements. With a `slicer`, it keeps its own
     /// latencies too.
-    pub(crate) fn one_of(producers: u16, topic: u16, slicer: Option<Slicer>) -> Self {
-        let trail = ProducerTrail { acknowledgements: Times::one_of(producers), ..ProducerTrail::default() };
+    pub(crate) fn for_one_of(producers: u16, topic: u16, slicer: Option<Slicer>) -> Self {
+        let trail =
+            ProducerTrail { acknowledgements: Times::for_one_of(producers), ..ProducerTrail::default() };
         Self { trail, topic, latencies: Latencies::new(slicer), ..Self::default() }
     }
 

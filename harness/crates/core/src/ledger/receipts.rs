@@ -18,7 +18,7 @@ impl<'a> Receipts<'a> {
     pub(super) fn in_ledger(ledger: &'a Ledger) -> Self {
         let mut all = HashMap::<_, Vec<_>>::new();
         for consumer in &ledger.consumers {
-            for (producer, from) in consumer.heard() {
+            for (producer, from) in consumer.by_producer() {
                 all.entry((consumer.group(), producer)).or_default().push(from);
             }
         }

@@ -41,7 +41,7 @@ pub(crate) struct Times {
 impl Times {
     /// Creates empty times for one producer. All `producers` share a budget of ticks, so each keeps fewer if there are
     /// many.
-    pub(super) fn one_of(producers: u16) -> Self {
+    pub(super) fn for_one_of(producers: u16) -> Self {
         let room = TICKS_MAX * PRODUCERS_WITH_ALL_TICKS / usize::from(producers.max(1));
         Self { room: Some(room.clamp(TICKS_MIN, TICKS_MAX)), ..Self::default() }
     }

@@ -42,8 +42,8 @@ enum Slots {
 impl Sends {
     /// Creates an empty record for one producer. The more `producers` there are, the more coarsely each keeps its
     /// times.
-    pub(crate) fn one_of(producers: u16) -> Self {
-        Self { times: Times::one_of(producers), phases: Vec::new() }
+    pub(crate) fn for_one_of(producers: u16) -> Self {
+        Self { times: Times::for_one_of(producers), phases: Vec::new() }
     }
 
     /// Begins the next phase for the producer at `index` among `producers`, whose next message has `first_sequence`.
@@ -72,7 +72,7 @@ impl Sends {
     /// Notes the slot of the next message, if the producers race for slots in this phase. A slot beyond the memory
     /// limit is not kept, so its message has no known key.
     #[inline]
-    pub(crate) fn take_slot(&mut self, slot: u64) {
+    pub(crate) fn note_slot(&mut self, slot: u64) {
         if let Some(PhaseSlots { slots: Slots::Won { won, limit }, .. }) = self.phases.last_mut()
             && slot < *limit
         {
@@ -199,7 +199,7 @@ mod tests {
         let [own, whole] = [shard, Shard::WHOLE].map(|shard| Plan::new(&profile, 7, shard).unwrap());
         let (mut sends, slots) = (Sends::default(), [2, 3, 70_000, 200_000]);
         sends.begin_phase(&own, shard, 0, 2, 0);
-        slots.into_iter().for_each(|slot| sends.take_slot(slot));
+        slots.into_iter().for_each(|slot| sends.note_slot(slot));
         let sends: Sends = serde_json::from_str(&serde_json::to_string(&sends).unwrap()).unwrap();
         for (sequence, slot) in (0..).zip(slots) {
             assert_eq!(

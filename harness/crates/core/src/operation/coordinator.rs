@@ -12,7 +12,9 @@ use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::recorder::{Heartbeat, Progress, WindowClock};
-use crate::trial::parts::{self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, all_answered};
+use crate::trial::parts::{
+    self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, wait_for_replies,
+};
 use crate::trial::{Measurement, TrialConfig, TrialError};
 
 /// The workers without their threads, so that the code of a phase is compiled once for all subjects.
@@ -70,18 +72,18 @@ impl WorkerPool {
 pub(super) async fn run_phases<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
-    let profile = &spec.profile;
+    let profile = &config.profile;
     let window_ns = profile.window_ns();
-    let windows = spec.window_clock();
+    let windows = config.window_clock();
     let heartbeat = Heartbeat::start(&windows)?;
-    let (pool, threads) = spawn(subject, plan, spec, &windows).await?;
-    let driver = Driver { threads: &pool, plan, spec, windows: &windows, stop };
-    let driven = driver.run(&mut Barrier::new(None), events).await;
-    let after = OwnUsage::now().with_network();
+    let (pool, threads) = spawn(subject, plan, config, &windows).await?;
+    let driver = Driver { threads: &pool, plan, config, windows: &windows, stop };
+    let sent_load = driver.run(&mut Barrier::new(None), events).await;
+    let usage_after = OwnUsage::now().with_network();
     let mut producers = Vec::new();
     let mut leaves = Vec::new();
     let mut attempted = 0;
@@ -97,24 +99,24 @@ pub(super) async fn run_phases<O: Operate>(
         leaves.push(left);
     }
     drop(heartbeat);
-    if let Some(error) = driven.failure {
+    if let Some(error) = sent_load.failure {
         return Err(error);
     }
     let collected = Collected {
-        origin: driven.origin,
-        marks: driven.marks,
+        origin: sent_load.origin,
+        marks: sent_load.marks,
         producers,
         consumers: Vec::new(),
         backlog: None,
         window_ns,
         drain_deadline_passed: false,
         partial: stop.is_cancelled(),
-        before: driven.usage_before,
-        after,
+        usage_before: sent_load.usage_before,
+        usage_after,
     };
     // There are no consumer groups.
     let judge = |_: &crate::ledger::Ledger, phases: &[_]| super::counts(phases, attempted);
-    let trial = parts::assemble(collected, plan, spec, 0, &judge, events)?;
+    let trial = parts::assemble(collected, plan, config, 0, &judge, events)?;
     Ok((trial, leaves))
 }
 
@@ -122,25 +124,25 @@ pub(super) async fn run_phases<O: Operate>(
 async fn spawn<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     windows: &WindowClock,
 ) -> Result<(WorkerPool, Vec<WorkerThread<Leaves<O>>>), TrialError> {
-    let workers = spec.profile.workload.producers;
+    let workers = config.profile.workload.producers;
     let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(workers)).max().unwrap_or(1);
     let mut pool = WorkerPool { workers: Vec::new(), halt: Halt::new() };
     let mut threads = Vec::new();
     let mut ready = Vec::new();
     for index in 0..workers {
-        let (answer, answered) = oneshot::channel();
-        let id = spec.shard.index * workers + index;
-        let counters = Arc::clone(&spec.counters);
+        let (reply_sender, reply) = oneshot::channel();
+        let id = config.shard.index * workers + index;
+        let counters = Arc::clone(&config.counters);
         let worker = WorkerSpec { id, index, workers, lanes, windows: windows.clone(), counters };
-        let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?;
+        let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, reply_sender)?;
         pool.workers.push(handle);
         threads.push(thread);
-        ready.push(answered);
+        ready.push(reply);
     }
     // Each worker applies its own connect timeout.
-    all_answered(ready, "worker").await?;
+    wait_for_replies(ready, "worker").await?;
     Ok((pool, threads))
 }

@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::lanes::Lanes;
-use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
+use super::{Leaves, Operate, Operation, OperationStatus, STEP_TIMEOUT, Worker};
 use crate::clock::{self, Nanos};
 use crate::counts::Counters;
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
-use crate::recorder::{AckRecorder, Handover, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, LiveFeed, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
 use crate::trial::parts::{
@@ -64,8 +64,9 @@ pub(super) fn start<O: Operate>(
     spec: WorkerSpec,
     ready: ReplySender,
 ) -> std::io::Result<(WorkerHandle, WorkerThread<Leaves<O>>)> {
-    let handover = Handover::of_acknowledgements(&spec.counters);
-    let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()).with_handover(handover));
+    let live_feed = LiveFeed::of_acknowledgements(&spec.counters);
+    let ack =
+        AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()).with_live_feed(live_feed));
     let live =
         Arc::new(LiveCounters { recent_p95_ns: ack.windows.recent_p95_ns(), ..LiveCounters::default() });
     let (orders, inbox) = mpsc::channel(1);
@@ -103,7 +104,7 @@ async fn work<O: Operate>(
     mut inbox: Inbox,
     ready: ReplySender,
 ) -> Result<(ProducerResult, Leaves<O>), TrialError> {
-    let worker = match timeout(SETTLE_DEADLINE, subject.worker(spec.id, spec.lanes)).await {
+    let worker = match timeout(STEP_TIMEOUT, subject.worker(spec.id, spec.lanes)).await {
         Ok(Ok(worker)) => worker,
         Ok(Err(reason)) => {
             let _ = ready.send(Err(TrialError::Publish { producer: spec.id, reason: reason.clone() }));
@@ -145,7 +146,7 @@ async fn work<O: Operate>(
 }
 
 fn not_connected() -> TrialError {
-    TrialError::NotReady { what: "connect a worker".to_owned(), waited: SETTLE_DEADLINE }
+    TrialError::NotReady { what: "connect a worker".to_owned(), waited: STEP_TIMEOUT }
 }
 
 /// Runs the phases of one segment, and waits for the operations that are then in flight. Those that take too long count as unknown.
@@ -171,7 +172,7 @@ async fn run_segment<W: Worker>(
     let all_ended = async { while tasks.join_next().await.is_some() {} };
     let overdue = async {
         segment.last().until_over().await;
-        tokio::time::sleep(SETTLE_DEADLINE).await;
+        tokio::time::sleep(STEP_TIMEOUT).await;
     };
     tokio::select! {
         () = all_ended => {}
@@ -196,14 +197,14 @@ impl<W: Worker> Shared<W> {
         let operation = Operation { phase, slot, lane, due };
         let route = if self.worker.is_write(operation) { &self.writes } else { &self.reads };
         if let Some(route) = route {
-            route.ask(due);
+            route.note_request(due);
         }
         let outcome = self.worker.operate(operation).await;
         let now = clock::now();
         if let Some(route) = route {
             match outcome {
-                OperationStatus::Done => route.serve(None, due, now),
-                OperationStatus::Refused | OperationStatus::Unknown => route.fail(None, due, now),
+                OperationStatus::Done => route.note_success(None, due, now),
+                OperationStatus::Refused | OperationStatus::Unknown => route.note_failure(None, due, now),
             }
         }
         let mut ack = self.ack.borrow_mut();
@@ -219,11 +220,11 @@ impl<W: Worker> Shared<W> {
                 Progress::add(&self.live.settled.done, 1);
             }
             OperationStatus::Refused => {
-                ack.reject_due(phase, due, now);
+                ack.reject_with_due_time(phase, due, now);
                 Progress::add(&self.live.settled.failed, 1);
             }
             OperationStatus::Unknown => {
-                ack.leave_unknown(phase, 1);
+                ack.count_unknown(phase, 1);
                 Progress::add(&self.live.settled.unknown, 1);
             }
         }
@@ -238,7 +239,7 @@ impl<W: Worker> Shared<W> {
         let mut ack = self.ack.borrow_mut();
         let ended = ack.response[phase].len() + ack.rejected[phase] + ack.unknown[phase];
         let open = self.send.borrow().sent[phase].saturating_sub(ended);
-        ack.leave_unknown(phase, open);
+        ack.count_unknown(phase, open);
         Progress::add(&self.live.settled.unknown, open);
     }
 }
@@ -257,7 +258,7 @@ fn closed_phase<W: Worker>(
         let order = order.clone();
         let next = Rc::clone(&next);
         tasks.spawn_local(async move {
-            while clock::now() < order.end && !order.halt.is_triggered() {
+            while clock::now() < order.latest_end && !order.halt.is_triggered() {
                 let slot = next.get();
                 next.set(slot + step);
                 shared.operate(order.index, slot, lane, None).await;

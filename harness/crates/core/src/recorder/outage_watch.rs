@@ -85,8 +85,16 @@ pub(super) struct ThreadTimes {
     last_sent: Nanos,
     /// How many messages the subject had held up by then.
     blocked: u64,
-    /// A time in which this thread owed a message and sent none, with `blocked` as it was before.
-    late: Option<([Nanos; 2], u64)>,
+    late: Option<LateSend>,
+}
+
+/// A send that came late. The next send shows whether the subject held it up, or this process did not run.
+#[derive(Debug)]
+struct LateSend {
+    /// The time in which this thread owed a message and sent none.
+    period: [Nanos; 2],
+    /// How many messages the subject had held up before.
+    blocked_before: u64,
 }
 
 impl ThreadTimes {
@@ -117,14 +125,14 @@ impl ThreadTimes {
     #[inline]
     pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
         self.bin(due).sent += 1;
-        if let Some((period, blocked_before)) = self.late.take()
+        if let Some(LateSend { period, blocked_before }) = self.late.take()
             && blocked == blocked_before
         {
             self.shared.note_own_pause(period);
         }
         let owed_since = due.max(self.last_sent);
         if now > owed_since + PAUSE_MIN_NS {
-            self.late = Some(([owed_since, now], self.blocked));
+            self.late = Some(LateSend { period: [owed_since, now], blocked_before: self.blocked });
         }
         self.last_sent = now;
         self.blocked = blocked;

@@ -37,19 +37,19 @@ impl RouteRecorder {
 
     /// Records that a request that was due at `due` has been made.
     #[inline(never)]
-    pub(crate) fn ask(&self, due: Nanos) {
+    pub(crate) fn note_request(&self, due: Nanos) {
         self.parts.ask(self.number, self.clock.since_origin(due));
     }
 
     /// Records that a request that was due at `due` succeeded at `now`. `partition` is `None` if it is not known.
     #[inline(never)]
-    pub(crate) fn serve(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
+    pub(crate) fn note_success(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.serve(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));
     }
 
     /// Records that a request that was due at `due` failed at `now`. `partition` is `None` if it is not known.
     #[inline(never)]
-    pub(crate) fn fail(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
+    pub(crate) fn note_failure(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.fail(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));
     }
 }

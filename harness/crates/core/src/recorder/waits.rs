@@ -95,7 +95,7 @@ impl Bin {
     /// Adds a wait to the histogram only. The caller updates the count, the sum and the minimum if the message was
     /// done.
     #[inline]
-    fn note(&mut self, wait_us: u64) {
+    fn add_to_histogram(&mut self, wait_us: u64) {
         self.waits_us.record(wait_us).expect("the histogram grows as needed");
     }
 }
@@ -120,7 +120,7 @@ impl PhaseWaits {
     fn bin(&mut self, due: Nanos) -> Option<&mut Bin> {
         let slicing = self.slicing?;
         if !self.due_times.contains(&due) {
-            self.turn_to(due, slicing);
+            self.select_bin(due, slicing);
         }
         self.ring[self.place].as_mut()
     }
@@ -128,7 +128,7 @@ impl PhaseWaits {
     /// Makes the bin that covers `due` the current one, and creates it at first use.
     #[cold]
     #[expect(clippy::cast_possible_truncation, reason = "a ring has a few hundred places")]
-    fn turn_to(&mut self, due: Nanos, slicing: Slicing) {
+    fn select_bin(&mut self, due: Nanos, slicing: Slicing) {
         let Slicing { count, length_ns } = slicing;
         // The ring has spare places, since a phase may begin within a bin, and the clocks of shards differ a little.
         let places = count + 3;
@@ -149,7 +149,7 @@ pub(crate) struct WaitRecorder {
     /// The number of each tick in which messages were done, and how many.
     pub(crate) ticks: Vec<(u64, u64)>,
     /// By tick: the requests that became due in it and later timed out, less those that timed out in it.
-    pub(crate) waiting_in_vain: BTreeMap<u64, i64>,
+    pub(crate) awaiting_timeout: BTreeMap<u64, i64>,
 }
 
 impl WaitRecorder {
@@ -163,14 +163,14 @@ impl WaitRecorder {
             tick_ns: grid.tick_ns,
             tick_end: 0,
             ticks: Vec::new(),
-            waiting_in_vain: BTreeMap::new(),
+            awaiting_timeout: BTreeMap::new(),
         }
     }
 
     /// Records that a message of `phase` is done: its wait in the bin of `due`, and its completion in the tick of
     /// `now`.
     #[inline]
-    pub(super) fn finish(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    pub(super) fn record_done(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let Some(of_phase) = self.phases.get_mut(phase) else { return };
         of_phase.done += 1;
         if let Some(bin) = of_phase.bin(due) {
@@ -178,7 +178,7 @@ impl WaitRecorder {
             bin.count += 1;
             bin.total_us = bin.total_us.saturating_add(wait_us);
             bin.min_us = bin.min_us.min(wait_us);
-            bin.note(wait_us);
+            bin.add_to_histogram(wait_us);
         }
         // The times of a service's consumer group are estimates and may go back, so both ends of the tick are checked.
         let is_in_last_tick = now < self.tick_end && now + self.tick_ns >= self.tick_end;
@@ -201,10 +201,10 @@ impl WaitRecorder {
             .get_or_insert_with(new_histogram)
             .saturating_record(now.saturating_sub(due).max(1));
         if let Some(bin) = of_phase.bin(due) {
-            bin.note(wait_us(due, now));
+            bin.add_to_histogram(wait_us(due, now));
             // A running sum of these steps gives the number of such requests that were waiting at each tick.
-            *self.waiting_in_vain.entry(due / self.tick_ns).or_default() += 1;
-            *self.waiting_in_vain.entry(now / self.tick_ns).or_default() -= 1;
+            *self.awaiting_timeout.entry(due / self.tick_ns).or_default() += 1;
+            *self.awaiting_timeout.entry(now / self.tick_ns).or_default() -= 1;
         }
     }
 }

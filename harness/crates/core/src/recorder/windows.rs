@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 use queuebench_model::{MessageTimes, PartRecorder, Parts, Route};
 
 use super::by_due_time::{ByDueTime, Detail};
-use super::handover::Handover;
+use super::live_feed::LiveFeed;
 use super::outage_watch::{SharedTimes, ThreadTimes};
 use super::routes::{self, RouteRecorder};
 use super::waits::{Grid, WaitRecorder};
@@ -34,7 +34,7 @@ pub struct WindowClock {
     /// Present in a trial without faults that looks for outages.
     outage_watch: Option<Arc<SharedTimes>>,
     /// Present with either of those two.
-    parts: Option<Arc<PartRecorder>>,
+    by_route: Option<Arc<PartRecorder>>,
     /// `None` unless it was made from a profile.
     grid: Option<Grid>,
 }
@@ -47,7 +47,7 @@ impl WindowClock {
             length_ns,
             by_due_time: None,
             outage_watch: None,
-            parts: None,
+            by_route: None,
             grid: None,
         }
     }
@@ -63,7 +63,7 @@ impl WindowClock {
         if profile.has_faults() {
             clock.by_due_time =
                 Some(if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times });
-            clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic)));
+            clock.by_route = Some(Arc::new(routes::recorder(&profile.workload, first_topic)));
         }
         clock
     }
@@ -75,7 +75,7 @@ impl WindowClock {
         if !profile.has_faults() {
             clock.outage_watch = Some(Arc::default());
             // This trial measures speed. A thinned recorder skips most requests at a high rate, and so costs little.
-            clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic).thinned()));
+            clock.by_route = Some(Arc::new(routes::recorder(&profile.workload, first_topic).thinned()));
         }
         clock
     }
@@ -117,13 +117,13 @@ impl WindowClock {
     /// Returns a recorder for the requests on one `route`, such as publishing to a topic. Returns `None` if the trial
     /// does not record by route, or has no such route, as for a queue of dead letters.
     pub(crate) fn route(&self, route: Route) -> Option<RouteRecorder> {
-        RouteRecorder::new(self.clone(), Arc::clone(self.parts.as_ref()?), route)
+        RouteRecorder::new(self.clone(), Arc::clone(self.by_route.as_ref()?), route)
     }
 
     /// Returns what was recorded on all routes, which is empty if the trial does not record by route. Call it once the
     /// recording threads have ended.
-    pub(crate) fn take_parts(&self) -> Parts {
-        self.parts.as_ref().map(|parts| parts.finish()).unwrap_or_default()
+    pub(crate) fn take_route_records(&self) -> Parts {
+        self.by_route.as_ref().map(|parts| parts.finish()).unwrap_or_default()
     }
 
     /// Converts a time of the monotonic clock to the time since the load began. An earlier time becomes 0.
@@ -146,7 +146,7 @@ impl WindowClock {
     }
 
     /// Returns the index of the window that contains `now`, and the time at which that window ends.
-    fn at(&self, now: Nanos) -> (u64, Nanos) {
+    fn window_at(&self, now: Nanos) -> (u64, Nanos) {
         let origin = self.origin.load(Ordering::Relaxed);
         let origin = if origin == NOT_STARTED { now } else { origin };
         let index = now.saturating_sub(origin) / self.length_ns;
@@ -161,13 +161,13 @@ pub struct Windows {
     /// The number of the current window.
     index: u64,
     /// When the current window ends; saves a division at every message.
-    until: Nanos,
+    current_end: Nanos,
     /// The latencies of the current window.
-    live: Histogram<u64>,
+    current: Histogram<u64>,
     failed: u64,
-    finished: Vec<Finished>,
+    finished: Vec<FinishedWindow>,
     recent_p95_ns: Arc<AtomicU64>,
-    handover: Option<Handover>,
+    live_feed: Option<LiveFeed>,
     /// Present in a trial with faults, and in one that looks for outages.
     pub(crate) by_due_time: Option<Box<ByDueTime>>,
     pub(crate) waits: Option<WaitRecorder>,
@@ -176,7 +176,7 @@ pub struct Windows {
 }
 
 #[derive(Debug)]
-struct Finished {
+struct FinishedWindow {
     index: u64,
     /// Distinct values and how often each occurred.
     values: Vec<(u64, u64)>,
@@ -209,29 +209,29 @@ impl Windows {
             taken: None,
             clock,
             index: 0,
-            until: 0,
-            live: window_histogram(),
+            current_end: 0,
+            current: window_histogram(),
             failed: 0,
             finished: Vec::new(),
             recent_p95_ns: Arc::default(),
-            handover: None,
+            live_feed: None,
         }
     }
 
-    /// Makes these windows add each finished one to the trial's shared counters, through `handover`.
-    pub(crate) fn with_handover(self, handover: Handover) -> Self {
-        Self { handover: Some(handover), ..self }
+    /// Makes these windows add each finished one to the trial's shared counters, through `live_feed`.
+    pub(crate) fn with_live_feed(self, live_feed: LiveFeed) -> Self {
+        Self { live_feed: Some(live_feed), ..self }
     }
 
     /// Returns the trial's shared counters of `phase`; `None` if these windows do not add to any.
     pub(super) fn counters_of(&self, phase: usize) -> Option<&PhaseCounters> {
-        self.handover.as_ref()?.counters_of(phase)
+        self.live_feed.as_ref()?.counters_of(phase)
     }
 
     /// Keeps the message of `phase` that was just recorded out of the trial's shared counters.
     pub(super) fn leave_out(&mut self, phase: usize) {
-        if let Some(handover) = &mut self.handover {
-            handover.leave_out(phase);
+        if let Some(live_feed) = &mut self.live_feed {
+            live_feed.leave_out(phase);
         }
     }
 
@@ -241,22 +241,22 @@ impl Windows {
 
     /// Records a latency at `now`. One thread's times must not go backwards.
     #[inline]
-    pub(crate) fn count(&mut self, now: Nanos, latency_ns: u64) {
-        self.count_n(now, latency_ns, 1);
+    pub(crate) fn record(&mut self, now: Nanos, latency_ns: u64) {
+        self.record_n(now, latency_ns, 1);
     }
 
     /// Records the same latency so many `times`.
     #[inline]
-    pub(super) fn count_n(&mut self, now: Nanos, latency_ns: u64, times: u64) {
-        self.turn(now);
-        self.live.saturating_record_n(latency_ns.max(1), times);
+    pub(super) fn record_n(&mut self, now: Nanos, latency_ns: u64, times: u64) {
+        self.advance_to(now);
+        self.current.saturating_record_n(latency_ns.max(1), times);
     }
 
     /// Records for the timeline that a message of `phase` is done.
     #[inline]
     pub(super) fn note_wait(&mut self, phase: usize, due: Nanos, now: Nanos) {
         if let Some(waits) = &mut self.waits {
-            waits.finish(phase, self.clock.since_origin(due), self.clock.since_origin(now));
+            waits.record_done(phase, self.clock.since_origin(due), self.clock.since_origin(now));
         }
     }
 
@@ -264,7 +264,7 @@ impl Windows {
     pub(super) fn note_taken(&mut self, phase: usize, due: Nanos, now: Nanos) {
         if let Some(grid) = &self.clock.grid {
             let taken = self.taken.get_or_insert_with(|| WaitRecorder::new(grid));
-            taken.finish(phase, self.clock.since_origin(due), self.clock.since_origin(now));
+            taken.record_done(phase, self.clock.since_origin(due), self.clock.since_origin(now));
         }
     }
 
@@ -281,8 +281,8 @@ impl Windows {
     }
 
     /// Records a failure at `now`.
-    pub(crate) fn fail(&mut self, now: Nanos) {
-        self.turn(now);
+    pub(crate) fn count_failure(&mut self, now: Nanos) {
+        self.advance_to(now);
         self.failed += 1;
     }
 
@@ -294,41 +294,44 @@ impl Windows {
 
     /// Makes the window of `now` the current one.
     #[inline]
-    fn turn(&mut self, now: Nanos) {
-        if now >= self.until {
-            self.move_to(now);
+    fn advance_to(&mut self, now: Nanos) {
+        if now >= self.current_end {
+            self.switch_window(now);
         }
     }
 
     /// Finishes the current window, if `now` lies in a later one.
     #[cold]
-    fn move_to(&mut self, now: Nanos) {
-        let (index, until) = self.clock.at(now);
-        self.until = until;
+    fn switch_window(&mut self, now: Nanos) {
+        let (index, until) = self.clock.window_at(now);
+        self.current_end = until;
         if index > self.index {
-            self.finish();
+            self.finish_window();
             self.index = index;
         }
     }
 
     /// Stores the current window as its distinct values, publishes its p95 and counts for the live dashboard, and
     /// empties it.
-    fn finish(&mut self) {
-        if self.live.is_empty() && self.failed == 0 {
+    fn finish_window(&mut self) {
+        if self.current.is_empty() && self.failed == 0 {
             return;
         }
-        if !self.live.is_empty() {
-            self.recent_p95_ns.store(self.live.value_at_quantile(0.95), Ordering::Relaxed);
+        if !self.current.is_empty() {
+            self.recent_p95_ns.store(self.current.value_at_quantile(0.95), Ordering::Relaxed);
         }
-        let values: Vec<(u64, u64)> =
-            self.live.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect();
-        if let Some(handover) = &mut self.handover
+        let values: Vec<(u64, u64)> = self
+            .current
+            .iter_recorded()
+            .map(|step| (step.value_iterated_to(), step.count_at_value()))
+            .collect();
+        if let Some(live_feed) = &mut self.live_feed
             && let Some(waits) = &self.waits
         {
-            handover.add(&values, self.live.len(), waits);
+            live_feed.add(&values, self.current.len(), waits);
         }
-        self.finished.push(Finished { index: self.index, values, failed: self.failed });
-        self.live.reset();
+        self.finished.push(FinishedWindow { index: self.index, values, failed: self.failed });
+        self.current.reset();
         self.failed = 0;
     }
 
@@ -340,7 +343,7 @@ impl Windows {
     /// Moves this thread's windows into `series`, which collects those of all threads. The records by due time and for
     /// the timeline stay in `self`.
     pub(crate) fn drain_into(&mut self, series: &mut WindowSeries) {
-        self.finish();
+        self.finish_window();
         for window in self.finished.drain(..) {
             let counts = counts_at(series, window.index);
             counts.failed += window.failed;
@@ -363,9 +366,9 @@ mod tests {
             clock.start(1_000);
             let mut windows = Windows::new(clock);
             for n in 0..50 {
-                windows.count(1_000 + n * 10, 1_000 * (thread + 1));
+                windows.record(1_000 + n * 10, 1_000 * (thread + 1));
             }
-            windows.fail(1_490);
+            windows.count_failure(1_490);
             windows.merge_into(&mut series);
         }
         assert_eq!(series.len(), 5);
@@ -379,7 +382,7 @@ mod tests {
     fn a_message_from_before_the_start_is_not_put_far_ahead() {
         let clock = WindowClock::for_profile(&Profile::load("smoke", |_| ()).unwrap(), 0);
         let uptime = 3_600_000_000_000;
-        assert_eq!((clock.since_origin(uptime), clock.at(uptime).0), (0, 0));
+        assert_eq!((clock.since_origin(uptime), clock.window_at(uptime).0), (0, 0));
         clock.start(uptime);
         assert_eq!(clock.since_origin(uptime + 5), 5);
     }
@@ -389,11 +392,11 @@ mod tests {
         let mut windows = Windows::new(WindowClock::new(100));
         let recent = windows.recent_p95_ns();
         for n in 1..=100 {
-            windows.count(5, n * 1_000_000);
+            windows.record(5, n * 1_000_000);
         }
         assert_eq!(recent.load(Ordering::Relaxed), 0, "the window is not over");
         for failed_at in [150, 250] {
-            windows.fail(failed_at);
+            windows.count_failure(failed_at);
             let recent_ns = recent.load(Ordering::Relaxed);
             assert!((95_000_000..=96_000_000).contains(&recent_ns), "{recent_ns}");
         }

@@ -39,7 +39,7 @@ impl Arrival {
 
     /// Returns how long the queue must keep saying that it is empty before the missing messages count as lost.
     /// Uncertain counts point to a fault, after which a server may wrongly report an empty queue for a while.
-    pub(crate) fn empty_for(&self) -> Duration {
+    pub(crate) fn required_empty_time(&self) -> Duration {
         if self.counts_uncertain && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
     }
 }

@@ -1,4 +1,8 @@
 //! Builds the trial's record from what its threads recorded. It uses no clock, thread or socket.
+//!
+//! A message has four latencies. Its *schedule lag* runs from its due time to its sending, and its *service time* from
+//! there to its acknowledgement. Its *response time* is both together, and its *end-to-end latency* runs from its due
+//! time to its receipt. A *window* is one step of the time series. A *slot* is one message of a phase's plan.
 
 use std::time::Duration;
 
@@ -35,9 +39,9 @@ pub(crate) struct PhaseMark {
     /// The end by the profile, or the time of the stop if that was earlier.
     pub(crate) planned_end: Nanos,
     /// When the last producer was done, and not before the planned end.
-    pub(crate) sent_by: Nanos,
-    /// Messages received, all groups, between start and `sent_by`.
-    pub(crate) received_while: u64,
+    pub(crate) sending_ended: Nanos,
+    /// Messages received, all groups, between start and `sending_ended`.
+    pub(crate) received_while_sending: u64,
     pub(crate) own_cpu_s: f64,
     pub(crate) saturated_thread: Option<Bottleneck>,
     pub(crate) has_hidden_threads: bool,
@@ -46,7 +50,7 @@ pub(crate) struct PhaseMark {
 impl PhaseMark {
     /// How long the producers were sending. It is never 0, since rates are divided by it.
     fn sending_s(&self) -> f64 {
-        seconds(self.sent_by.saturating_sub(self.start)).max(1e-9)
+        seconds(self.sending_ended.saturating_sub(self.start)).max(1e-9)
     }
 }
 
@@ -61,8 +65,8 @@ pub(crate) struct Collected {
     pub(crate) window_ns: u64,
     pub(crate) drain_deadline_passed: bool,
     pub(crate) partial: bool,
-    pub(crate) before: OwnUsage,
-    pub(crate) after: OwnUsage,
+    pub(crate) usage_before: OwnUsage,
+    pub(crate) usage_after: OwnUsage,
 }
 
 /// Builds the trial's measurement from what its threads recorded: phases, histograms, ledger and time series.
@@ -72,7 +76,7 @@ pub(crate) struct Collected {
 pub(crate) fn assemble(
     mut collected: Collected,
     plan: &Plan,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     groups: u16,
     judge: &dyn Fn(&Ledger, &[Phase]) -> Delivery,
     events: &mut dyn FnMut(Event),
@@ -81,7 +85,7 @@ pub(crate) fn assemble(
     for producer in &mut collected.producers {
         producer.ack.windows.drain_into(&mut acknowledged);
     }
-    let (phases, histograms) = phases_and_histograms(&collected, plan, spec, groups)?;
+    let (phases, histograms) = phases_and_histograms(&collected, plan, config, groups)?;
 
     let failed_acks: u64 = collected.consumers.iter().map(|consumer| consumer.failed_acks).sum();
     if failed_acks > 0 {
@@ -89,7 +93,7 @@ pub(crate) fn assemble(
             text: format!("{failed_acks} acknowledgements of consumers did not reach the queue"),
         });
     }
-    let by_due_time = AllByDueTime::take(&mut collected, spec, groups);
+    let by_due_time = AllByDueTime::take(&mut collected, config, groups);
     let mut sent = WindowSeries::new();
     let mut received = WindowSeries::new();
     let mut ledger = Ledger {
@@ -110,10 +114,10 @@ pub(crate) fn assemble(
         events(Event::Warning { text: format!("consumer rewinds to an earlier offset: {jumps}") });
     }
     let delivery = judge(&ledger, &phases);
-    let harness = collected.after.since(&collected.before, delivery.acknowledged);
+    let harness = collected.usage_after.since(&collected.usage_before, delivery.acknowledged);
     let mut trial = Trial {
-        index: spec.index,
-        position: spec.position,
+        index: config.index,
+        position: config.position,
         phases,
         resources: Resources { harness, ..Resources::default() },
         series: series(collected.window_ns, u64::from(groups), &sent, &acknowledged, &received),
@@ -125,15 +129,15 @@ pub(crate) fn assemble(
         trial.not_measured.add(Gauge::HarnessThreads, Obstacle::System);
     }
     for (index, mark) in collected.marks.iter().enumerate() {
-        super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread.clone());
+        super::bottleneck::blame_saturated_thread(&mut trial, index, mark.saturated_thread.clone());
     }
     super::bounds::judge_in_flight(&mut trial.phases);
     // The runner's order to end the load also says when the servers were upgraded.
-    if let Some(order) = spec.load_end.order() {
+    if let Some(order) = config.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
     // Only the analysis of faults and outages needs the times of the messages.
-    if spec.profile.has_faults() || by_due_time.times.watch.is_some() {
+    if config.profile.has_faults() || by_due_time.times.watch.is_some() {
         trial.message_times = Some(by_due_time.times);
     }
     Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
@@ -143,34 +147,34 @@ pub(crate) fn assemble(
 fn phases_and_histograms(
     collected: &Collected,
     plan: &Plan,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     groups: u16,
 ) -> Result<(Vec<Phase>, Histograms), TrialError> {
     let mut phases = Vec::new();
     let mut histograms = Histograms::default();
-    let timelines = super::timeline::of_phases(collected, plan, spec, groups);
+    let timelines = super::timeline::build_for_phases(collected, plan, config, groups);
     for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
-        let merged = Merged::from_threads(collected, index);
-        let mut phase = Phase { timeline, ..merged.phase(collected, index, plan, spec) };
+        let totals = PhaseTotals::from_threads(collected, index);
+        let mut phase = Phase { timeline, ..totals.to_record(collected, index, plan, config) };
         // A subject whose work has merely become slower must not look like one with a backlog.
-        phase.allow_for_slower_work(phases.last(), may_stall(&spec.profile, index));
+        phase.allow_for_slower_work(phases.last(), may_stall(&config.profile, index));
         phase.take_rates_from_timeline();
-        phase.load_verdict = merged.load_verdict(&phase, mark, spec);
+        phase.load_verdict = totals.load_verdict(&phase, mark, config);
         phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
         // Only the pacer delays messages on purpose. Closed phases and simulated users do not use it.
-        if phase.model == Model::Open && spec.profile.users.is_empty() {
-            let pacing = spec.profile.pacing_facts();
+        if phase.model == Model::Open && config.profile.users.is_empty() {
+            let pacing = config.profile.pacing_facts();
             phase.pacing = Some(pacing);
             phase.own_waits.pacer_us = super::own_waits::for_pacer_us(&phase, pacing);
         }
         let span = Span { start_s: phase.start_s, length_s: phase.end_s - phase.start_s };
         for (kind, histogram) in [
-            (Kind::Response, &merged.response),
-            (Kind::Service, &merged.service),
-            (Kind::ScheduleLag, &merged.lag),
-            (Kind::EndToEnd, &merged.end_to_end),
+            (Kind::Response, &totals.response),
+            (Kind::Service, &totals.service),
+            (Kind::ScheduleLag, &totals.lag),
+            (Kind::EndToEnd, &totals.end_to_end),
         ] {
-            histograms.add(Key::new(&spec.subject, spec.index, &phase.name, kind), span, histogram)?;
+            histograms.add(Key::new(&config.subject, config.index, &phase.name, kind), span, histogram)?;
         }
         phases.push(phase);
     }
@@ -199,15 +203,17 @@ struct AllByDueTime {
 impl AllByDueTime {
     /// Takes the records by due time out of `collected`, and merges those of all threads. Also lists, as `unread`, the
     /// periods in which messages wait by design because no consumer is meant to read.
-    fn take(collected: &mut Collected, spec: &TrialConfig, groups: u16) -> Self {
+    fn take(collected: &mut Collected, config: &TrialConfig, groups: u16) -> Self {
         let mut times = MessageTimes { groups, ..MessageTimes::default() };
         // All threads share one clock, which holds the records of each topic and partition. Any thread leads to it.
         if let Some(producer) = collected.producers.first() {
-            times.parts = producer.send.windows.clock().take_parts();
+            times.parts = producer.send.windows.clock().take_route_records();
         }
-        for (mark, phase) in collected.marks.iter().zip(&spec.profile.phases) {
+        for (mark, phase) in collected.marks.iter().zip(&config.profile.phases) {
             if phase.consumers != profile::Consumers::Running {
-                times.unread.push([mark.start, mark.sent_by].map(|at| at.saturating_sub(collected.origin)));
+                times
+                    .unread
+                    .push([mark.start, mark.sending_ended].map(|at| at.saturating_sub(collected.origin)));
             }
         }
         let mut responses = WindowSeries::new();
@@ -224,7 +230,7 @@ impl AllByDueTime {
         if let Some(watched) = clock.and_then(WindowClock::take_watched_times) {
             times.absorb(watched);
             // Nobody knows how long a group waits by design after the profile has changed its consumers.
-            if let Some(first) = spec.profile.consumer_events().into_iter().map(|(at, _)| at).min() {
+            if let Some(first) = config.profile.consumer_events().into_iter().map(|(at, _)| at).min() {
                 times.unread.push([clock::nanos(first), Nanos::MAX]);
             }
         }
@@ -240,7 +246,7 @@ fn take_by_due_time(windows: &mut Windows, times: &mut MessageTimes, latencies: 
 }
 
 /// All threads' figures of one phase.
-struct Merged {
+struct PhaseTotals {
     response: Histogram<u64>,
     service: Histogram<u64>,
     lag: Histogram<u64>,
@@ -255,7 +261,7 @@ struct Merged {
     timed_out: u64,
 }
 
-impl Merged {
+impl PhaseTotals {
     /// Adds up what the threads recorded in the phase at `index`.
     fn from_threads(collected: &Collected, index: usize) -> Self {
         let producers = &collected.producers;
@@ -282,10 +288,10 @@ impl Merged {
 
     /// Builds the record of the phase at `index`: its times, rates, counts and latencies, without verdicts.
     #[expect(clippy::cast_precision_loss, reason = "counts of messages are exact below 2^53")]
-    fn phase(&self, collected: &Collected, index: usize, plan: &Plan, spec: &TrialConfig) -> Phase {
+    fn to_record(&self, collected: &Collected, index: usize, plan: &Plan, config: &TrialConfig) -> Phase {
         let mark = &collected.marks[index];
         let origin = collected.origin;
-        let written = &spec.profile.phases[index];
+        let in_profile = &config.profile.phases[index];
         let plan = &plan.phases[index];
         // Only an open phase has a schedule. A closed phase ends with its last send or acknowledgement.
         let end = if plan.schedule.is_some() {
@@ -303,23 +309,23 @@ impl Merged {
             let offering = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
             offered_per_s = Some(schedule.slots_within(offering) as f64 / offering.as_secs_f64().max(1e-9));
             // Messages that fell due just before a stop had no chance to go out, so they are not owed either.
-            let was_stopped = offering < written.duration.0;
+            let was_stopped = offering < in_profile.duration.0;
             let owing = if was_stopped { offering.saturating_sub(STOP_MARGIN) } else { offering };
             unsent = schedule.slots_within(owing).saturating_sub(self.sent);
         }
         Phase {
-            name: written.name.clone(),
-            model: match written.model {
+            name: in_profile.name.clone(),
+            model: match in_profile.model {
                 profile::Model::Open => Model::Open,
                 profile::Model::Closed => Model::Closed,
             },
-            measured: written.measured,
+            measured: in_profile.measured,
             start_s: seconds(mark.start.saturating_sub(origin)),
             end_s: seconds(end.saturating_sub(origin)),
             offered_per_s,
             // An open phase takes both rates from its timeline.
             achieved_per_s: (self.response.len() - self.timed_out) as f64 / length_s,
-            received_per_s: mark.received_while as f64 / mark.sending_s(),
+            received_per_s: mark.received_while_sending as f64 / mark.sending_s(),
             errors: self.rejected,
             unknown: self.unknown,
             timed_out: self.timed_out,
@@ -338,17 +344,17 @@ impl Merged {
     ///
     /// The harness was the limit in two cases. Either it used nearly all cores. Or it sent late although nothing
     /// blocked the producers, and that lag explains how long messages waited.
-    fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, spec: &TrialConfig) -> LoadVerdict {
+    fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, config: &TrialConfig) -> LoadVerdict {
         // While no consumer reads, messages wait by design, so their latency says nothing about the lag.
         let is_unread = phase.timeline.as_ref().is_some_and(|timeline| timeline.is_unread);
         let is_late = phase.offered_per_s.is_some()
             && self.blocked == 0
-            && is_late_by_itself(&self.lag, &self.service, clock::nanos(spec.profile.pacing_slack()))
+            && is_late_by_itself(&self.lag, &self.service, clock::nanos(config.profile.pacing_slack()))
             && (is_unread || explains_wait(&self.lag, &self.end_to_end));
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));
         // The CPU time of an embedded subject is part of this process's, so it says nothing about the harness.
-        let is_saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
+        let is_saturated = !config.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
         if is_late || is_saturated {
             LoadVerdict::GeneratorLimited
         } else if phase.fell_short() {

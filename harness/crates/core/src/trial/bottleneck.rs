@@ -50,11 +50,11 @@ impl ThreadTimes {
     ///
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
     /// leaves out threads that spin while they wait for the next due time, since they are always busy.
-    pub(crate) fn at_start_of_phase(spec: &TrialConfig, index: usize) -> Self {
-        let has_jobs = spec.profile.consumer.is_some();
-        let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
+    pub(crate) fn at_start_of_phase(config: &TrialConfig, index: usize) -> Self {
+        let has_jobs = config.profile.consumer.is_some();
+        let spins = config.profile.pacing == Pacing::Spin && config.profile.phases[index].rate.is_some();
         Self::now(|name| {
-            let is_measured = spec.embedded || (has_jobs && name.starts_with("consumer-"));
+            let is_measured = config.embedded || (has_jobs && name.starts_with("consumer-"));
             let is_pacing = name.starts_with("producer-") || name.starts_with("worker-");
             let is_spinning = spins && is_pacing;
             !is_measured && !is_spinning
@@ -101,29 +101,29 @@ impl ThreadTimes {
 }
 
 /// Whether the phase would have sent more if it could.
-fn is_held_back(phase: &Phase) -> bool {
+fn would_send_more(phase: &Phase) -> bool {
     phase.model == Model::Closed || phase.fell_short()
 }
 
 /// Records the `saturated` thread as the bottleneck of the phase at `index`, but only if the phase would have sent more
 /// or its consumers fell behind. A busy thread that carried the whole load limited nothing.
-pub(super) fn judge_thread(trial: &mut Trial, index: usize, saturated: Option<Bottleneck>) {
+pub(super) fn blame_saturated_thread(trial: &mut Trial, index: usize, saturated: Option<Bottleneck>) {
     let Some(thread) = saturated else { return };
     let phase = &trial.phases[index];
-    if is_held_back(phase) || keeping_up(trial, phase, None).is_some_and(|found| found.fell_behind()) {
+    if would_send_more(phase) || keeping_up(trial, phase, None).is_some_and(|found| found.fell_behind()) {
         trial.phases[index].set_bottleneck(thread);
     }
 }
 
 /// Sets the bottleneck of each phase whose rate was set by its window, the bound on messages in flight. `linger` is how
 /// long the queue's client waits for a batch to fill.
-pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Profile) {
+pub(super) fn blame_in_flight_bound(phases: &mut [Phase], linger: Duration, profile: &Profile) {
     // Latencies of two phases can be compared only if they have the same payload and no fault disturbs them.
     let are_alike = !profile.has_faults() && profile.phases.iter().all(|phase| phase.payload.is_none());
     for at in 0..phases.len() {
         let comparable: &[Phase] = if are_alike { phases } else { &[] };
-        if let Some(window) = window(&phases[at], linger, comparable) {
-            phases[at].set_bottleneck(window);
+        if let Some(bottleneck) = in_flight_bottleneck(&phases[at], linger, comparable) {
+            phases[at].set_bottleneck(bottleneck);
         }
     }
 }
@@ -133,8 +133,8 @@ pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Pr
 ///
 /// The window is to blame in two cases. Either the client's `linger` takes up most of a message's time in flight. Or
 /// the server answered about as fast as in a lightly loaded phase among `others`, so it had room for more.
-fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottleneck> {
-    if !is_held_back(phase) || phase.bottleneck.is_some() || phase.errors + phase.unknown > 0 {
+fn in_flight_bottleneck(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottleneck> {
+    if !would_send_more(phase) || phase.bottleneck.is_some() || phase.errors + phase.unknown > 0 {
         return None;
     }
     // By Little's law, a message stays this long in a full window.
@@ -144,7 +144,7 @@ fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottlenec
     }
     // A warm-up is slow for other reasons than its load.
     let light = others.iter().filter(|other| {
-        other.measured && !is_held_back(other) && other.achieved_per_s * 2.0 <= phase.achieved_per_s
+        other.measured && !would_send_more(other) && other.achieved_per_s * 2.0 <= phase.achieved_per_s
     });
     let unloaded_us = light.map(|other| other.service_us.p50).reduce(f64::min)?;
     if in_flight_s * 1e6 <= UNLOADED_FACTOR * unloaded_us { Some(Bottleneck::Window) } else { None }
@@ -177,14 +177,18 @@ mod tests {
     #[test]
     fn a_linger_is_blamed_only_near_its_ceiling() {
         let linger = Duration::from_millis(5);
-        let found = [0.0, 30e3, 85e3, 900e3].map(|per_s| window(&closed(per_s), linger, &[]));
+        let found = [0.0, 30e3, 85e3, 900e3].map(|per_s| in_flight_bottleneck(&closed(per_s), linger, &[]));
         assert_eq!(found, [None, None, Some(Bottleneck::Linger { linger_ms: 5.0 }), None]);
-        assert_eq!(window(&open(85e3, 5e3), linger, &[]), None, "it got the rate that it asked for");
+        assert_eq!(
+            in_flight_bottleneck(&open(85e3, 5e3), linger, &[]),
+            None,
+            "it got the rate that it asked for"
+        );
     }
 
     #[test]
     fn a_window_that_makes_nothing_wait_is_too_small() {
-        let found = |light| window(&closed(4_800.0), Duration::ZERO, &[light]);
+        let found = |light| in_flight_bottleneck(&closed(4_800.0), Duration::ZERO, &[light]);
         assert_eq!(found(open(2e3, 100e3)), Some(Bottleneck::Window));
         assert_eq!(found(open(2e3, 1e3)), None, "messages waited at the server");
         assert_eq!(found(open(4e3, 100e3)), None, "that load is not light");
@@ -205,7 +209,7 @@ mod tests {
         let verdicts = [closed(1e3), open(1e3, 1.0)].map(|phase| {
             let delivery = crate::ledger::Ledger::default().judge(Null::default().promise(), 0);
             let mut trial = Trial { phases: vec![phase], ..Trial::new(delivery) };
-            judge_thread(&mut trial, 0, found([510, 97]));
+            blame_saturated_thread(&mut trial, 0, found([510, 97]));
             trial.phases[0].load_verdict
         });
         assert_eq!(verdicts, [LoadVerdict::GeneratorLimited, LoadVerdict::Ok]);

@@ -102,12 +102,12 @@ pub(super) struct ConsumerSpec {
     /// True while consumers must not receive.
     pub(super) paused: watch::Receiver<bool>,
     /// Whether it subscribes only when it is first resumed.
-    pub(super) absent: bool,
+    pub(super) starts_absent: bool,
     pub(super) stop: CancellationToken,
     /// When any consumer last received a message.
     pub(super) last_received: Arc<AtomicU64>,
     pub(super) resubscriber: Resubscriber,
-    pub(super) failed: FailedConsumers,
+    pub(super) failed_consumers: FailedConsumers,
 }
 
 impl ConsumerSpec {
@@ -127,7 +127,7 @@ pub fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
 
 /// All that a consumer needs beside its queue.
 pub(crate) struct ConsumerTask {
-    pub(super) trial: TrialConfig,
+    pub(super) config: TrialConfig,
     pub(super) spec: ConsumerSpec,
     /// `done` counts the distinct intact messages of its group on its thread.
     pub(super) received: Arc<Progress>,
@@ -137,23 +137,23 @@ pub(crate) struct ConsumerTask {
 /// Runs one consumer: it subscribes, and receives whenever it is not paused, until the trial stops it. After a fault it
 /// may subscribe again.
 ///
-/// An error of the queue ends only this consumer. It is noted in `spec.failed`, and not returned.
-pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Consumed, TrialError> {
-    let ConsumerTask { trial, mut spec, received, ready } = task;
-    let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
-    let subscribing = subscribe_first(queue, &options, &mut spec, trial.profile.has_faults(), ready);
+/// An error of the queue ends only this consumer. It is noted in `spec.failed_consumers`, and not returned.
+pub(super) async fn run<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Consumed, TrialError> {
+    let ConsumerTask { config, mut spec, received, ready } = task;
+    let options = subscription(config.trial_id, config.first_topic + spec.topic, spec.group);
+    let subscribing = subscribe_at_start(queue, &options, &mut spec, config.profile.has_faults(), ready);
     let Some(mut subscriber) = Box::pin(subscribing).await? else { return Ok(Consumed::default()) };
 
     let mut receiver = Receiver {
-        receipts: Receipts {
+        receipts: ReceiptRecorder {
             ledger: spec.ledger,
             recorder: spec.recorder,
             route: spec.route,
             first_receipts: spec.first_receipts,
             clock: spec.clock,
-            stamp: trial.profile.workload.stamp,
-            trial_id: trial.trial_id,
-            follows_log: trial.profile.has_faults(),
+            stamp: config.profile.workload.stamp,
+            trial_id: config.trial_id,
+            notes_positions: config.profile.has_faults(),
         },
         paused: spec.paused,
         last_received: spec.last_received,
@@ -166,9 +166,13 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
             break;
         }
         // Each planned fault of a server excuses one broken subscription. Any further break ends the consumer.
-        if !spec.resubscriber.forgives(&error) {
+        if !spec.resubscriber.use_allowance(&error) {
             let reason = error.to_string();
-            spec.failed.note(TrialError::Subscribe { group: spec.group, consumer: spec.index, reason })?;
+            spec.failed_consumers.note(TrialError::Subscribe {
+                group: spec.group,
+                consumer: spec.index,
+                reason,
+            })?;
             break;
         }
         drop(subscriber);
@@ -176,7 +180,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         subscriber = match spec.stop.run_until_cancelled(subscribing).await {
             Some(Ok(subscriber)) => subscriber,
             Some(Err(error)) => {
-                spec.failed.note(error.into())?;
+                spec.failed_consumers.note(error.into())?;
                 break;
             }
             None => break,
@@ -189,7 +193,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
 /// makes absent at first only declares its group before it reports, and subscribes when it is resumed.
 ///
 /// Returns `None` if the trial stops first, or if the queue refuses the subscription.
-async fn subscribe_first<Q: Queue>(
+async fn subscribe_at_start<Q: Queue>(
     queue: &Q,
     options: &SubscribeOptions,
     spec: &mut ConsumerSpec,
@@ -197,8 +201,8 @@ async fn subscribe_first<Q: Queue>(
     ready: ReplySender,
 ) -> Result<Option<Q::Subscriber>, TrialError> {
     // Holds `ready` if the report has to wait for the subscription.
-    let mut unanswered = None;
-    if spec.absent {
+    let mut ready_after_subscribing = None;
+    if spec.starts_absent {
         let declared = queue.declare_group(&options.group).await;
         let _ = ready.send(declared.map_err(Into::into));
         tokio::select! {
@@ -206,11 +210,11 @@ async fn subscribe_first<Q: Queue>(
             _ = spec.paused.wait_for(|paused| !paused) => {}
         }
     } else {
-        unanswered = Some(ready);
+        ready_after_subscribing = Some(ready);
     }
 
     let subscribing = async {
-        if spec.absent && has_faults {
+        if spec.starts_absent && has_faults {
             // A fault may have taken the server away meanwhile.
             spec.resubscriber.subscribe(|| queue.subscriber(options.clone())).await
         } else {
@@ -218,7 +222,7 @@ async fn subscribe_first<Q: Queue>(
         }
     };
     let Some(subscribed) = spec.stop.run_until_cancelled(subscribing).await else { return Ok(None) };
-    if let Some(ready) = unanswered {
+    if let Some(ready) = ready_after_subscribing {
         // An error that is sent here makes the coordinator fail the trial before the load begins.
         let _ = ready.send(match &subscribed {
             Ok(_) => Ok(()),
@@ -228,7 +232,7 @@ async fn subscribe_first<Q: Queue>(
     match subscribed {
         Ok(subscriber) => Ok(Some(subscriber)),
         Err(error) => {
-            spec.failed.note(error.into())?;
+            spec.failed_consumers.note(error.into())?;
             Ok(None)
         }
     }
@@ -236,7 +240,7 @@ async fn subscribe_first<Q: Queue>(
 
 /// The part of a consumer that runs for each batch.
 struct Receiver {
-    receipts: Receipts,
+    receipts: ReceiptRecorder,
     paused: watch::Receiver<bool>,
     last_received: Arc<AtomicU64>,
     received: Arc<Progress>,
@@ -289,10 +293,10 @@ impl Receiver {
                 // Read the clock once for the whole batch.
                 let now = clock::now();
                 self.last_received.store(now, Ordering::Relaxed);
-                let fresh = self.receipts.record(batch, now);
+                let new_to_group = self.receipts.record(batch, now);
                 // `ack_all` empties the batch, and returns how many acknowledgements failed.
                 self.failed_acks += Delivery::ack_all(batch).await as u64;
-                Progress::add(&self.received.done, fresh);
+                Progress::add(&self.received.done, new_to_group);
             };
             if changed.is_err() {
                 return Ok(());
@@ -302,7 +306,7 @@ impl Receiver {
 }
 
 /// Where a consumer records what it receives.
-struct Receipts {
+struct ReceiptRecorder {
     ledger: SharedLedger,
     recorder: SharedRecorder,
     route: Option<RouteRecorder>,
@@ -311,39 +315,39 @@ struct Receipts {
     stamp: Stamp,
     trial_id: u64,
     /// Tracking positions costs time and memory, and a log should change only after a fault.
-    follows_log: bool,
+    notes_positions: bool,
 }
 
-impl Receipts {
+impl ReceiptRecorder {
     /// Checks and records a batch that arrived at `now`. Returns how many of its messages are intact and new to the
     /// consumer group.
     #[inline]
     fn record(&self, batch: &[impl Delivery], now: Nanos) -> u64 {
         let mut ledger = self.ledger.lock();
         let mut recorder = self.recorder.lock();
-        let mut fresh = 0;
+        let mut new_to_group = 0;
         for delivery in batch {
             let stamped = self.stamp.find(delivery.message());
             match stamped.open(self.trial_id) {
-                Received::Whole(envelope) => {
+                Received::Intact(envelope) => {
                     if self.record_intact(&mut ledger, &mut recorder, delivery, &envelope, now) {
-                        fresh += 1;
+                        new_to_group += 1;
                     }
                 }
                 Received::Corrupted => {
                     // The trail keeps details of single messages, which the report shows as evidence.
-                    ledger.corrupted_one();
+                    ledger.count_corrupted();
                     ledger.trail.note_altered(stamped.head(), self.trial_id, now, delivery.position());
                 }
                 // A stray is a message that is not of this trial. One from another process that runs the same plan is
                 // counted apart from those of other runs and programs.
                 Received::Stray if Envelope::is_of_same_plan(stamped.head(), self.trial_id) => {
-                    ledger.stray_of_same_plan()
+                    ledger.count_stray_of_same_plan()
                 }
-                Received::Stray => ledger.stray_one(),
+                Received::Stray => ledger.count_stray(),
             }
         }
-        fresh
+        new_to_group
     }
 
     /// Enters an intact message into the ledger. Returns whether this is its first receipt in the consumer group. Only
@@ -358,11 +362,11 @@ impl Receipts {
         now: Nanos,
     ) -> bool {
         let Envelope { producer, key, sequence, phase, .. } = *envelope;
-        if self.follows_log
+        if self.notes_positions
             && let Some(position) = delivery.position()
         {
             // Note which message the log has at this position, since a fault may change the log.
-            ledger.read_at(position, envelope, delivery.redelivered());
+            ledger.note_log_position(position, envelope, delivery.redelivered());
         }
         let is_new_to_consumer = ledger.receive(producer, key, sequence, || delivery.redelivered());
         if !is_new_to_consumer {
@@ -384,10 +388,10 @@ impl Receipts {
             ledger.latencies.note(phase, due, now);
             if let Some(route) = &self.route {
                 // Note that this partition delivered now, so that gaps in its service can be found.
-                route.serve(delivery.partition(), due, now);
+                route.note_success(delivery.partition(), due, now);
             }
         }
-        if self.follows_log && delivery.redelivered() {
+        if self.notes_positions && delivery.redelivered() {
             ledger.trail.note(envelope, Unusual::Redelivered, now, delivery.position());
         }
         is_new_to_group

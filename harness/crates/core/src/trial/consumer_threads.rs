@@ -16,13 +16,13 @@ use super::failed_consumers::FailedConsumers;
 use super::first_receipts::FirstReceipts;
 use super::jobs::Jobs;
 use super::resubscribe::Resubscriber;
-use super::threads::{self, Client, ClientThread, Turn};
+use super::threads::{self, Client, ClientThread, ConnectPermit};
 use super::{Topic, TrialConfig, TrialError};
 use crate::clock;
 use crate::ledger::{ConsumerLedger, Slicer};
 use crate::plan::Plan;
 use crate::profile::Consumers;
-use crate::recorder::{Handover, Progress, ReceiveRecorder, WindowClock, Windows};
+use crate::recorder::{LiveFeed, Progress, ReceiveRecorder, WindowClock, Windows};
 
 /// What all consumers of a trial share with its coordinator.
 pub(super) struct Signals {
@@ -32,28 +32,28 @@ pub(super) struct Signals {
     pub(super) last_received: Arc<AtomicU64>,
     /// Why subscriptions ended or failed after a fault.
     pub(super) subscription_errors: Arc<Mutex<ClientErrors>>,
-    pub(super) failed: FailedConsumers,
+    pub(super) failed_consumers: FailedConsumers,
     /// Present if consumers work on their messages.
     pub(super) jobs: Option<Arc<Jobs>>,
 }
 
 impl Signals {
-    pub(super) fn new(trial: &TrialConfig, jobs: Option<Arc<Jobs>>) -> Self {
+    pub(super) fn new(config: &TrialConfig, jobs: Option<Arc<Jobs>>) -> Self {
         Self {
             // Consumers that are paused or absent in the first phase must not fetch messages before it begins.
-            paused: watch::Sender::new(consumers_at_first(trial) != Consumers::Running),
+            paused: watch::Sender::new(consumers_at_first(config) != Consumers::Running),
             stop: CancellationToken::new(),
             last_received: Arc::new(AtomicU64::new(clock::now())),
             subscription_errors: Arc::default(),
-            failed: FailedConsumers::default(),
+            failed_consumers: FailedConsumers::default(),
             jobs,
         }
     }
 }
 
 /// Returns whether the consumers are running, paused or absent in the first phase.
-fn consumers_at_first(trial: &TrialConfig) -> Consumers {
-    trial.profile.phases.first().map(|first| first.consumers).unwrap_or_default()
+fn consumers_at_first(config: &TrialConfig) -> Consumers {
+    config.profile.phases.first().map(|first| first.consumers).unwrap_or_default()
 }
 
 /// The coordinator's end of a thread with consumers.
@@ -92,24 +92,24 @@ struct Member {
 }
 
 /// Starts the consumers of a trial.
-pub(super) struct Setup<'a> {
+pub(super) struct ConsumerSetup<'a> {
     pub(super) topics: &'a [Arc<dyn Topic>],
     pub(super) plan: &'a Plan,
-    pub(super) trial: &'a TrialConfig,
+    pub(super) config: &'a TrialConfig,
     pub(super) windows: &'a WindowClock,
     pub(super) clocks: Option<&'a Arc<ShardClocks>>,
     pub(super) signals: &'a Signals,
 }
 
-impl Setup<'_> {
-    /// Starts the threads of all consumers. Returns them with a `Turn` for each consumer, which subscribes only when
-    /// the caller gives it that turn.
+impl ConsumerSetup<'_> {
+    /// Starts the threads of all consumers. Returns them with a `ConnectPermit` for each consumer, which subscribes only when
+    /// the caller gives it that permit.
     ///
     /// If there is a queue of dead letters, the last thread reads it.
-    pub(super) fn start(&self) -> Result<(Vec<ConsumerThread>, Vec<Turn>), TrialError> {
-        let workload = &self.trial.profile.workload;
+    pub(super) fn start(&self) -> Result<(Vec<ConsumerThread>, Vec<ConnectPermit>), TrialError> {
+        let workload = &self.config.profile.workload;
         let members: Vec<Member> = (0..workload.topics).flat_map(|topic| self.members_of(topic)).collect();
-        let thread_count = threads::count(members.len(), &*self.topics[0], self.trial);
+        let thread_count = threads::needed_for(members.len(), &*self.topics[0], self.config);
         // The consumers are dealt to the threads in turn.
         let mut by_thread: Vec<Vec<&Member>> = vec![Vec::new(); thread_count];
         for (place, member) in members.iter().enumerate() {
@@ -122,29 +122,29 @@ impl Setup<'_> {
         }
 
         let mut threads = Vec::new();
-        let mut turns = Vec::new();
+        let mut permits = Vec::new();
         for members in by_thread {
-            let (thread, own_turns) = self.start_thread(&members)?;
+            let (thread, own_permits) = self.start_thread(&members)?;
             threads.push(thread);
-            turns.push(own_turns);
+            permits.push(own_permits);
         }
-        Ok((threads, threads::in_rotation(turns)))
+        Ok((threads, threads::interleave(permits)))
     }
 
     /// Whether `topic` is the queue of dead letters, which comes after all others.
-    fn has_dead_letters(&self, topic: u16) -> bool {
-        topic == self.trial.profile.workload.topics
+    fn is_dead_letter_queue(&self, topic: u16) -> bool {
+        topic == self.config.profile.workload.topics
     }
 
     /// Lists the consumers of all groups of a topic.
     fn members_of(&self, topic: u16) -> Vec<Member> {
-        let workload = &self.trial.profile.workload;
+        let workload = &self.config.profile.workload;
         let group_size = self.group_size(topic);
         let senders = self.senders_to(topic);
         // Consumers of a group share a check for messages that reach two of them. An in-process queue goes without: it
         // hands each message to one consumer, and the check would lower its rate.
-        let may_repeat = group_size > 1 && !self.trial.embedded;
-        let all_producers = usize::from(workload.all_producers()) * usize::from(self.trial.shard.of);
+        let may_repeat = group_size > 1 && !self.config.embedded;
+        let all_producers = usize::from(workload.all_producers()) * usize::from(self.config.shard.of);
         let streams = all_producers * usize::from(workload.groups);
 
         let mut members = Vec::new();
@@ -169,26 +169,26 @@ impl Setup<'_> {
 
     /// Returns how many consumers each group of a topic has, including those that join later.
     fn group_size(&self, topic: u16) -> u16 {
-        if self.has_dead_letters(topic) {
+        if self.is_dead_letter_queue(topic) {
             return 1;
         }
         match &self.signals.jobs {
             Some(jobs) => u16::try_from(jobs.members.len()).expect("validated: at most 10,000 consumers"),
-            None => self.trial.profile.workload.consumers,
+            None => self.config.profile.workload.consumers,
         }
     }
 
     /// Returns the numbers of the producers in all shards whose messages can reach a topic, in rising order.
     fn senders_to(&self, topic: u16) -> Arc<[u16]> {
-        let workload = &self.trial.profile.workload;
+        let workload = &self.config.profile.workload;
         let producers_per_shard = workload.all_producers();
-        let in_each_shard = if self.has_dead_letters(topic) {
+        let in_each_shard = if self.is_dead_letter_queue(topic) {
             0..producers_per_shard
         } else {
             topic * workload.producers..(topic + 1) * workload.producers
         };
         let mut senders = Vec::new();
-        for shard in 0..self.trial.shard.of {
+        for shard in 0..self.config.shard.of {
             for index in in_each_shard.clone() {
                 senders.push(shard * producers_per_shard + index);
             }
@@ -197,16 +197,16 @@ impl Setup<'_> {
     }
 
     /// Starts one thread for these consumers, which share its recorder of latencies. Returns the thread, and for each
-    /// consumer the turn that lets it subscribe.
-    fn start_thread(&self, members: &[&Member]) -> Result<(ConsumerThread, Vec<Turn>), TrialError> {
+    /// consumer the permit that lets it subscribe.
+    fn start_thread(&self, members: &[&Member]) -> Result<(ConsumerThread, Vec<ConnectPermit>), TrialError> {
         let Member { topic, group, index, .. } = *members[0];
         let mut windows = Windows::new(self.windows.clone());
         let mut slicer = None;
-        // The handover feeds the live dashboard, and the slicer serves the comparison of topics and groups. Dead
+        // The feed serves the live dashboard, and the slicer serves the comparison of topics and groups. Dead
         // letters count in neither.
-        if !self.has_dead_letters(topic) {
-            windows = windows.with_handover(Handover::of_deliveries(&self.trial.counters));
-            slicer = Slicer::for_profile(&self.trial.profile, self.windows);
+        if !self.is_dead_letter_queue(topic) {
+            windows = windows.with_live_feed(LiveFeed::of_deliveries(&self.config.counters));
+            slicer = Slicer::for_profile(&self.config.profile, self.windows);
         }
         let recent_p95_ns = windows.recent_p95_ns();
         let recorder = Arc::new(Mutex::new(ReceiveRecorder::new(self.plan.phases.len(), windows)));
@@ -215,79 +215,79 @@ impl Setup<'_> {
         let mut received = BTreeMap::<u16, Arc<Progress>>::new();
         let mut ledgers = Vec::new();
         let mut clients = Vec::new();
-        let mut turns = Vec::new();
+        let mut permits = Vec::new();
         for member in members {
-            let ledger = self.ledger(member, slicer.clone()).with_keyless(keyless);
-            let spec = self.spec(member, ledger, &recorder);
+            let ledger = self.new_ledger(member, slicer.clone()).with_keyless(keyless);
+            let spec = self.new_spec(member, ledger, &recorder);
             ledgers.push(spec.ledger.clone());
             let received = Arc::clone(received.entry(member.group).or_default());
             let queue = Arc::clone(&self.topics[usize::from(member.topic)]);
-            let trial = self.trial.clone();
-            let jobs = if self.has_dead_letters(member.topic) { None } else { self.signals.jobs.clone() };
-            let (client, turn) = Client::new(move |ready| async move {
-                let task = ConsumerTask { trial, spec, received, ready };
+            let config = self.config.clone();
+            let jobs = if self.is_dead_letter_queue(member.topic) { None } else { self.signals.jobs.clone() };
+            let (client, permit) = Client::new(move |ready| async move {
+                let task = ConsumerTask { config, spec, received, ready };
                 queue.receivers().run(&*queue, jobs.as_deref(), task).await
             });
             clients.push(client);
-            turns.push(turn);
+            permits.push(permit);
         }
         let thread = ClientThread::start(format!("consumer-{group}-{index}"), clients)?;
-        Ok((ConsumerThread { ledgers, received, recent_p95_ns, recorder, thread }, turns))
+        Ok((ConsumerThread { ledgers, received, recent_p95_ns, recorder, thread }, permits))
     }
 
     /// Returns the index of the empty key among the plan's keys. A replayed trace has one if only some of its messages
     /// have keys. Returns `None` for any other load.
     fn number_of_no_key(&self) -> Option<usize> {
-        if !self.trial.profile.workload.has_keys() {
+        if !self.config.profile.workload.has_keys() {
             return None;
         }
         self.plan.keys.iter().position(|key| key.is_empty())
     }
 
     /// Creates an empty ledger, in which a consumer notes the messages that it receives.
-    fn ledger(&self, member: &Member, slicer: Option<Slicer>) -> ConsumerLedger {
+    fn new_ledger(&self, member: &Member, slicer: Option<Slicer>) -> ConsumerLedger {
         let keys = u32::try_from(self.plan.keys.len()).unwrap_or(u32::MAX);
-        let producers = self.trial.profile.workload.all_producers().saturating_mul(self.trial.shard.of);
+        let producers = self.config.profile.workload.all_producers().saturating_mul(self.config.shard.of);
         ConsumerLedger::of_senders(member.topic, member.group, producers, keys, Arc::clone(&member.senders))
             .with_name(self.name(member))
             .with_slicer(slicer)
     }
 
     /// Gathers a consumer's parameters, and the state that it shares with its thread and its trial.
-    fn spec(&self, member: &Member, ledger: ConsumerLedger, recorder: &SharedRecorder) -> ConsumerSpec {
-        let Self { trial, signals, .. } = *self;
+    fn new_spec(&self, member: &Member, ledger: ConsumerLedger, recorder: &SharedRecorder) -> ConsumerSpec {
+        let Self { config, signals, .. } = *self;
         let Member { topic, group, index, .. } = *member;
-        let clocks = if self.has_dead_letters(topic) { None } else { self.clocks };
+        let clocks = if self.is_dead_letter_queue(topic) { None } else { self.clocks };
         ConsumerSpec {
             topic,
             group,
             index,
             ledger: SharedLedger::new(ledger),
             recorder: Arc::clone(recorder),
-            route: self.windows.route(Route::Delivering { topic: trial.first_topic + topic, group }),
+            route: self.windows.route(Route::Delivering { topic: config.first_topic + topic, group }),
             first_receipts: member.first_receipts.clone(),
-            clock: clocks.map(|clocks| ConsumerClock::new(clocks, trial.profile.workload.all_producers())),
+            clock: clocks.map(|clocks| ConsumerClock::new(clocks, config.profile.workload.all_producers())),
             paused: signals.paused.subscribe(),
-            absent: consumers_at_first(trial) == Consumers::Absent,
+            starts_absent: consumers_at_first(config) == Consumers::Absent,
             // Each consumer gets a child token, since thousands of tasks would contend for the lock of a single one.
             stop: signals.stop.child_token(),
             last_received: Arc::clone(&signals.last_received),
             resubscriber: Resubscriber::new(
-                &trial.profile,
+                &config.profile,
                 &signals.subscription_errors,
                 &signals.last_received,
             ),
-            failed: signals.failed.clone(),
+            failed_consumers: signals.failed_consumers.clone(),
         }
     }
 
     /// Returns the consumer's name for reports on single messages. Consumers and groups count from 1 there.
     fn name(&self, member: &Member) -> String {
         let Member { topic, group, index, .. } = *member;
-        if self.has_dead_letters(topic) {
+        if self.is_dead_letter_queue(topic) {
             return "the reader of the dead letters".to_owned();
         }
-        let TrialConfig { profile, shard, .. } = self.trial;
+        let TrialConfig { profile, shard, .. } = self.config;
         let mut name = format!("consumer {}", index + 1);
         if profile.workload.groups > 1 {
             name += &format!(" of group {}", group + 1);

@@ -3,7 +3,8 @@
 //!
 //! The *drain* is the wait after the load for messages that were acknowledged and have not arrived. A *shard* is one
 //! process of a trial. Several shards follow the orders of a coordinator of the shards, which is not the `Coordinator`
-//! here.
+//! here. They wait for those orders at the *barrier*. A *doubt* is a reason why consumers may not have seen the end of
+//! the queue, so that missing messages may only be late.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,13 +19,13 @@ use tokio_util::sync::CancellationToken;
 use super::assemble::{self, Collected};
 use super::barrier::Barrier;
 use super::bounds::Clients;
+use super::client_pool::ClientPool;
 use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
-use super::driver::{Driven, Driver, TICK};
+use super::driver::{Driver, SentLoad, TICK};
 use super::holdings::Holdings;
 use super::jobs::Jobs;
 use super::queue_phases::QueuePhases;
 use super::usage::OwnUsage;
-use super::workers::WorkerPool;
 use super::{Measurement, ShardClocks, Topic, TrialConfig, TrialError, assignment, bottleneck};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
@@ -40,7 +41,7 @@ const BRIEF_DRAIN: Duration = Duration::from_secs(2);
 struct Coordinator<'a> {
     topics: &'a [Arc<dyn Topic>],
     plan: &'a Arc<Plan>,
-    spec: &'a TrialConfig,
+    config: &'a TrialConfig,
     stop: &'a CancellationToken,
     clocks: Option<&'a Arc<ShardClocks>>,
 }
@@ -67,11 +68,11 @@ struct Drained {
 pub fn run<Q: Queue>(
     queues: &[Arc<Q>],
     plan: &Arc<Plan>,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<Measurement, TrialError> {
-    run_erased(&super::erase(queues), plan, spec, stop, None, None, events)
+    run_erased(&super::erase(queues), plan, config, stop, None, None, events)
 }
 
 /// Runs a trial as `run` does, over queues whose type is erased. With `orders`, it follows the coordinator of a trial
@@ -79,7 +80,7 @@ pub fn run<Q: Queue>(
 pub(crate) fn run_erased(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     stop: &CancellationToken,
     orders: Option<mpsc::Receiver<Order>>,
     clocks: Option<&Arc<ShardClocks>>,
@@ -87,10 +88,10 @@ pub(crate) fn run_erased(
 ) -> Result<Measurement, TrialError> {
     assert_eq!(
         topics.len(),
-        usize::from(spec.profile.queues()),
+        usize::from(config.profile.queues()),
         "one queue for each topic, and one for dead letters"
     );
-    let coordinator = Coordinator { topics, plan, spec, stop: &stop.child_token(), clocks };
+    let coordinator = Coordinator { topics, plan, config, stop: &stop.child_token(), clocks };
     let runtime = runtime::on_this_thread()?;
     let mut samples = Vec::new();
     // The trial and the watch for warnings run side by side, and both emit events.
@@ -104,7 +105,7 @@ pub(crate) fn run_erased(
             never = coordinator.sample_storage(&mut samples) => never,
         }
     })?;
-    add_storage(&mut measurement, &samples, spec.profile.window_ns());
+    add_storage(&mut measurement, &samples, config.profile.window_ns());
     Ok(measurement)
 }
 
@@ -123,7 +124,7 @@ fn add_storage(measurement: &mut Measurement, samples: &[(Nanos, Storage)], wind
 impl Coordinator<'_> {
     /// Samples the first topic's storage size twice per window, if its backend reports it.
     async fn sample_storage(&self, samples: &mut Vec<(Nanos, Storage)>) -> ! {
-        let pause = Duration::from_nanos(self.spec.profile.window_ns() / 2).max(QUEUE_POLL_INTERVAL);
+        let pause = Duration::from_nanos(self.config.profile.window_ns() / 2).max(QUEUE_POLL_INTERVAL);
         loop {
             match self.topics[0].storage().await {
                 Ok(Some(storage)) => samples.push((clock::now(), storage)),
@@ -153,57 +154,52 @@ impl Coordinator<'_> {
         mut barrier: Barrier,
         events: &mut dyn FnMut(Event),
     ) -> Result<Measurement, TrialError> {
-        let Self { topics, plan, spec, stop, .. } = *self;
-        let windows = spec.window_clock();
+        let Self { topics, plan, config, stop, .. } = *self;
+        let windows = config.window_clock();
         // The heartbeat notes when this process did not run, for example because it was throttled.
         let heartbeat = Heartbeat::start(&windows)?;
         // Only a composite queue, which writes each message to several children, has holdings to watch.
-        let holdings = Holdings::watch(topics, spec);
-        let pool = WorkerPool::spawn(topics, plan, spec, &windows, self.clocks, stop, events).await?;
+        let holdings = Holdings::watch(topics, config);
+        let pool = ClientPool::spawn(topics, plan, config, &windows, self.clocks, stop, events).await?;
         let jobs = pool.signals.jobs.clone();
-        let balanced = assignment::until_balanced(topics, spec, barrier.is_coordinated());
-        if stop.run_until_cancelled(balanced).await == Some(false) {
-            events(Event::Warning {
-                text: "the load began before the consumers had even shares of the partitions".to_owned(),
-            });
-        }
+        self.wait_for_rebalance(&barrier, events).await;
 
-        let phases = QueuePhases::new(&pool, topics, plan, spec, stop);
-        let driver = Driver { threads: &phases, plan, spec, windows: &windows, stop };
-        let driven = Box::pin(driver.run(&mut barrier, events)).await;
+        let phases = QueuePhases::new(&pool, topics, plan, config, stop);
+        let driver = Driver { threads: &phases, plan, config, windows: &windows, stop };
+        let sent_load = Box::pin(driver.run(&mut barrier, events)).await;
         // What the phases showed of the backlog and of consumers without a partition.
-        let found = phases.finish();
-        let drained = self.drain(&pool, &driven, holdings.as_deref(), &mut barrier, events).await;
+        let findings = phases.into_findings();
+        let drained = self.drain(&pool, &sent_load, holdings.as_deref(), &mut barrier, events).await;
 
         let errors_of_clients = drain::client_errors(topics);
         let errors_of_subscriptions = pool.signals.subscription_errors.lock().clone();
         let errors: ClientErrors = [errors_of_clients, errors_of_subscriptions].into_iter().sum();
         let usage_after = OwnUsage::now().with_network();
-        let failed_consumers = pool.signals.failed.clone();
-        let (producers, mut consumers) = pool.join(spec.trial_id).await?;
+        let failed_consumers = pool.signals.failed_consumers.clone();
+        let (producers, mut consumers) = pool.join(config.trial_id).await?;
         drop(heartbeat);
         let seen_of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
-        if let Some(error) = driven.failure {
+        if let Some(error) = sent_load.failure {
             return Err(error);
         }
         let collected = Collected {
-            origin: driven.origin,
-            marks: driven.marks,
+            origin: sent_load.origin,
+            marks: sent_load.marks,
             producers,
             consumers,
-            backlog: found.backlog,
-            window_ns: spec.profile.window_ns(),
+            backlog: findings.backlog,
+            window_ns: config.profile.window_ns(),
             drain_deadline_passed: drained.deadline_passed,
             partial: stop.is_cancelled(),
-            before: driven.usage_before,
-            after: usage_after,
+            usage_before: sent_load.usage_before,
+            usage_after,
         };
-        let groups = spec.profile.workload.groups;
+        let groups = config.profile.workload.groups;
         // A backend's promise of order does not apply to messages without keys.
-        let promise = Ledger::promise_to(spec.profile.workload.has_keys(), topics[0].promise());
+        let promise = Ledger::promise_to(config.profile.workload.has_keys(), topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
-        let mut measurement = assemble::assemble(collected, plan, spec, groups, &judge, events)?;
-        found.describe(&mut measurement.trial, groups);
+        let mut measurement = assemble::assemble(collected, plan, config, groups, &judge, events)?;
+        findings.add_to(&mut measurement.trial, groups);
         if let Some(holdings) = holdings {
             measurement.trial.holdings = holdings.count(topics);
         }
@@ -214,33 +210,44 @@ impl Coordinator<'_> {
         measurement.trial.queue_gone = drained.gone;
         measurement.ledger.add_to(&mut measurement.trial, promise, groups);
         if let Some(seen) = seen_of_service {
-            topics[0].receivers().add_seen(seen, &mut measurement.trial, &spec.profile);
+            topics[0].receivers().add_seen(seen, &mut measurement.trial, &config.profile);
         }
-        super::evidence::add(&mut measurement, plan, spec, &*topics[0]);
+        super::evidence::add(&mut measurement, plan, config, &*topics[0]);
         Ok(measurement)
+    }
+
+    /// Waits until the consumers have even shares of the partitions, and warns if that takes too long.
+    async fn wait_for_rebalance(&self, barrier: &Barrier, events: &mut dyn FnMut(Event)) {
+        let balanced = assignment::until_balanced(self.topics, self.config, barrier.is_coordinated());
+        if self.stop.run_until_cancelled(balanced).await == Some(false) {
+            events(Event::Warning {
+                text: "the load began before the consumers had even shares of the partitions".to_owned(),
+            });
+        }
     }
 
     /// Resumes the consumers, and lets them receive what is outstanding. After a stop signal or a failure, or if
     /// nothing was acknowledged, they get only a brief time.
     async fn drain(
         &self,
-        pool: &WorkerPool,
-        driven: &Driven,
+        pool: &ClientPool,
+        sent_load: &SentLoad,
         holdings: Option<&Holdings>,
         barrier: &mut Barrier,
         events: &mut dyn FnMut(Event),
     ) -> Drained {
-        let profile = &self.spec.profile;
-        let has_failed = driven.failure.is_some();
+        let profile = &self.config.profile;
+        let has_failed = sent_load.failure.is_some();
         pool.signals.paused.send_replace(false);
         events(Event::Draining { outstanding: pool.outstanding() });
         let mut drain = Drain::new(self.topics, pool, profile);
         // Where shards receive each other's messages, only their coordinator knows whether any are outstanding.
-        let needs_others = barrier.is_coordinated() && !profile.shards_follow_own_messages();
+        let receives_from_other_shards = barrier.is_coordinated() && !profile.shards_follow_own_messages();
         let mut deadline_passed_for_all = None;
         if !has_failed {
-            let ordered = self.until_ordered_to_end(pool, driven.origin, &mut drain, barrier, events).await;
-            if needs_others {
+            let ordered =
+                self.until_ordered_to_end(pool, sent_load.origin, &mut drain, barrier, events).await;
+            if receives_from_other_shards {
                 deadline_passed_for_all = ordered;
             }
         }
@@ -248,14 +255,14 @@ impl Coordinator<'_> {
         let cut_short = self.stop.child_token();
         // If no message was acknowledged, waiting cannot verify anything. A shard that receives the messages of other
         // shards cannot tell that from its own count.
-        let is_nothing_owed = pool.acknowledged() == 0 && !needs_others;
+        let is_nothing_owed = pool.acknowledged() == 0 && !receives_from_other_shards;
         if has_failed || is_nothing_owed {
             cut_short.cancel();
         }
         let draining = self.drain_fully(pool, &mut drain, holdings, deadline_passed_for_all);
         let drained = tokio::select! {
             drained = cut_short.run_until_cancelled(draining) => drained,
-            never = self.report_drain(pool, driven.origin, events) => never,
+            never = self.report_drain(pool, sent_load.origin, events) => never,
         };
         if let Some(drained) = drained {
             return drained;
@@ -263,21 +270,22 @@ impl Coordinator<'_> {
 
         // The full drain was cut short.
         let brief = BRIEF_DRAIN.min(profile.drain_deadline.0);
-        let deadline_passed = if needs_others {
-            barrier.linger(brief, self.spec.shard.index == 0 && !has_failed).await;
+        let deadline_passed = if receives_from_other_shards {
+            let outlasts_others = self.config.shard.index == 0 && !has_failed;
+            barrier.wait_briefly_for_end(brief, outlasts_others).await;
             // This shard's counts say nothing about what the others miss.
             true
         } else {
-            !drain.wait(brief).await
+            !drain.ends_within(brief).await
         };
-        Drained { deadline_passed, doubt: None, gone: drain.gone() }
+        Drained { deadline_passed, doubt: None, gone: drain.answer_if_gone() }
     }
 
     /// Reports this shard's totals until the coordinator of the shards ends the trial. Returns whether the drain
     /// deadline has passed. Returns `None` if no such order comes, as in a trial without a coordinator.
     async fn until_ordered_to_end(
         &self,
-        pool: &WorkerPool,
+        pool: &ClientPool,
         origin: Nanos,
         drain: &mut Drain<'_>,
         barrier: &mut Barrier,
@@ -286,8 +294,8 @@ impl Coordinator<'_> {
         let emptied = AtomicBool::new(false);
         let totals = || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(origin) };
         tokio::select! {
-            passed = barrier.end(self.spec.profile.phases.len(), totals, self.stop, events) => passed,
-            never = drain.watch(&emptied) => never,
+            passed = barrier.wait_for_end(self.config.profile.phases.len(), totals, self.stop, events) => passed,
+            never = drain.keep_reporting_exhaustion(&emptied) => never,
         }
     }
 
@@ -297,32 +305,32 @@ impl Coordinator<'_> {
     /// `deadline_passed_for_all` is present if the coordinator of the shards has done the waiting already.
     async fn drain_fully(
         &self,
-        pool: &WorkerPool,
+        pool: &ClientPool,
         drain: &mut Drain<'_>,
         holdings: Option<&Holdings>,
         deadline_passed_for_all: Option<bool>,
     ) -> Drained {
-        let profile = &self.spec.profile;
+        let profile = &self.config.profile;
         let deadline = profile.drain_deadline.0;
         let begin = Instant::now();
         let has_passed = match deadline_passed_for_all {
             Some(has_passed) => has_passed,
-            None => !drain.wait(deadline).await,
+            None => !drain.ends_within(deadline).await,
         };
-        let doubt = drain.doubt(has_passed, profile).await;
+        let doubt = drain.find_doubt(has_passed, profile).await;
         // Wait for the slower children of a composite too. Skip that after a consumer has failed, since the copies that
         // it left unread would look lost.
         if let Some(holdings) = holdings
-            && pool.signals.failed.count() == 0
+            && pool.signals.failed_consumers.count() == 0
         {
             holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
         }
         // If consumers saw the end of the queue after all, a missing message is not merely late.
-        Drained { deadline_passed: has_passed && doubt.is_some(), doubt, gone: drain.gone() }
+        Drained { deadline_passed: has_passed && doubt.is_some(), doubt, gone: drain.answer_if_gone() }
     }
 
     /// Reports the totals during the drain. A service may take minutes to catch up, and a dashboard should show that.
-    async fn report_drain(&self, pool: &WorkerPool, origin: Nanos, events: &mut dyn FnMut(Event)) -> ! {
+    async fn report_drain(&self, pool: &ClientPool, origin: Nanos, events: &mut dyn FnMut(Event)) -> ! {
         loop {
             tokio::time::sleep(TICK).await;
             events(Event::Progress(pool.totals(origin)));
@@ -331,12 +339,12 @@ impl Coordinator<'_> {
 
     /// Marks the phases in which our clients, and not the server, set the rate or the wait.
     fn find_client_limits(&self, trial: &mut Trial, events: &mut dyn FnMut(Event)) {
-        let profile = &self.spec.profile;
+        let profile = &self.config.profile;
         let queue = &*self.topics[0];
         let abilities = queue.abilities();
         let bounds = queue.bounds();
         let clients = Clients::new(&bounds, profile, abilities.linger);
-        bottleneck::judge_windows(&mut trial.phases, abilities.linger, profile);
+        bottleneck::blame_in_flight_bound(&mut trial.phases, abilities.linger, profile);
         clients.judge(trial);
         // A composite delivers the first copy, which need not be the one that waited for its batch.
         if queue.backend() != "composite" {
@@ -358,11 +366,11 @@ impl Coordinator<'_> {
         errors: &ClientErrors,
         events: &mut dyn FnMut(Event),
     ) {
-        let profile = &self.spec.profile;
+        let profile = &self.config.profile;
         let queue = &*self.topics[0];
         let trial = &mut measurement.trial;
         // An embedded queue runs on our own threads, so it has no client that could be the limit.
-        if !self.spec.embedded {
+        if !self.config.embedded {
             self.find_client_limits(trial, events);
         }
         if let Some(limit) = super::delivery_limit::effect(queue, jobs, profile) {

@@ -1,7 +1,8 @@
 //! Waits for the messages that are outstanding after the load, and finds out whether consumers saw the queue's end.
 //!
-//! A queue's *depth* is how many messages its server still holds, and a *look* is one query of it. The queue is
-//! *exhausted* once nothing more will arrive from it. Only then can a missing message count as lost.
+//! A queue's *depth* is how many messages its server still holds. The queue is *exhausted* once nothing more will
+//! arrive from it. Only then can a missing message count as lost. It is *gone* if its server says that it does not
+//! exist. A *doubt* is a reason why consumers may not have seen its end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,23 +14,24 @@ use queuebench_queue::{ClientErrors, Depth, DepthError};
 use tokio::time::{sleep, timeout};
 
 use super::arrival::{Arrival, RECOVERY};
-use super::workers::{POLL_INTERVAL, WorkerPool};
+use super::client_pool::{ClientPool, POLL_INTERVAL};
 use super::{TOPICS_AT_ONCE, Topic};
 use crate::profile::{Consumers, Profile};
 
 /// How often the queue's depth is polled while no messages arrive.
 pub(super) const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long one query of the depth may take.
-const DEPTH_LIMIT: Duration = Duration::from_secs(5);
+const DEPTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long past the drain a queue may take to answer, and to stay empty.
-const LAST_LOOK: Duration = Duration::from_secs(15);
+const EXTRA_QUERY_TIME: Duration = Duration::from_secs(15);
 
 /// The end of one trial.
 pub(super) struct Drain<'a> {
     topics: &'a [Arc<dyn Topic>],
-    pool: &'a WorkerPool,
+    pool: &'a ClientPool,
+    /// Present while the queue has been empty at every query.
     empty: Option<Empty>,
-    /// Whether the latest look found that nothing more will arrive.
+    /// Whether the latest query found that nothing more will arrive.
     is_exhausted: bool,
     has_faults: bool,
     /// Whether a message counts as received before its server hears of that, as with jobs and a service's results.
@@ -39,7 +41,7 @@ pub(super) struct Drain<'a> {
     gone: Option<Gone>,
 }
 
-/// The queue has been empty at every look, and the consumers silent.
+/// The queue has been empty at every query, and the consumers silent.
 #[derive(Clone, Copy)]
 struct Empty {
     since: Instant,
@@ -55,17 +57,17 @@ struct Remaining {
     gone: Option<String>,
 }
 
-/// The servers have said at every look that the queue does not exist.
+/// The servers have said at every query that the queue does not exist.
 struct Gone {
     answer: String,
     /// When that began, or when consumers last finished a message that they had prefetched.
     since: Instant,
-    /// How many messages consumers had received at the last look.
+    /// How many messages consumers had received at the last query.
     received: u64,
 }
 
 impl<'a> Drain<'a> {
-    pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a WorkerPool, profile: &Profile) -> Self {
+    pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a ClientPool, profile: &Profile) -> Self {
         let had_server_fault = profile.faults.iter().any(|fault| !fault.hits_client());
         Self {
             topics,
@@ -80,7 +82,7 @@ impl<'a> Drain<'a> {
     }
 
     /// Returns the server's answer if the drain ended because the queue did not exist, and `None` otherwise.
-    pub(super) fn gone(&self) -> Option<String> {
+    pub(super) fn answer_if_gone(&self) -> Option<String> {
         match &self.gone {
             Some(gone) if self.is_exhausted => Some(gone.answer.clone()),
             _ => None,
@@ -88,23 +90,23 @@ impl<'a> Drain<'a> {
     }
 
     /// Waits until nothing more will arrive. Returns false if the deadline passes first.
-    pub(super) async fn wait(&mut self, deadline: Duration) -> bool {
+    pub(super) async fn ends_within(&mut self, deadline: Duration) -> bool {
         timeout(deadline, self.until_nothing_comes()).await.is_ok()
     }
 
     /// Returns when all messages have arrived, when the queue has no more, or when no consumer is left to receive them.
     async fn until_nothing_comes(&mut self) {
         let begin = Instant::now();
-        while !self.pool.has_no_reader() {
+        while !self.pool.have_all_consumers_failed() {
             let arrival = self.arrival();
-            if arrival.is_complete() && self.is_settled().await {
+            if arrival.is_complete() && self.has_server_taken_all_acks().await {
                 return;
             }
             // Messages may be missing, but the queue is exhausted.
-            if self.poll(arrival).await {
+            if self.check_exhaustion(arrival).await {
                 return;
             }
-            let asks_server = self.is_worth_a_look(arrival) || arrival.is_complete();
+            let asks_server = self.should_query_depth(arrival) || arrival.is_complete();
             let pause = if asks_server {
                 QUEUE_POLL_INTERVAL
             } else {
@@ -116,17 +118,17 @@ impl<'a> Drain<'a> {
     }
 
     /// Keeps `emptied` up to date for as long as it is polled: true while the queue is exhausted.
-    pub(super) async fn watch(&mut self, emptied: &AtomicBool) -> ! {
+    pub(super) async fn keep_reporting_exhaustion(&mut self, emptied: &AtomicBool) -> ! {
         loop {
-            emptied.store(self.poll(self.arrival()).await, Ordering::Relaxed);
+            emptied.store(self.check_exhaustion(self.arrival()).await, Ordering::Relaxed);
             sleep(QUEUE_POLL_INTERVAL).await;
         }
     }
 
     /// Returns why the consumers may not have seen the end of the queue, or `None` if they have. It may ask the server
-    /// for up to `LAST_LOOK` more. Call it while the consumers still receive.
-    pub(super) async fn doubt(&mut self, deadline_passed: bool, profile: &Profile) -> Option<Doubt> {
-        if let Some(doubt) = self.pool.signals.failed.doubt() {
+    /// for up to `EXTRA_QUERY_TIME` more. Call it while the consumers still receive.
+    pub(super) async fn find_doubt(&mut self, deadline_passed: bool, profile: &Profile) -> Option<Doubt> {
+        if let Some(doubt) = self.pool.signals.failed_consumers.doubt() {
             return Some(doubt);
         }
         // Only the counts are used, so the origin of time does not matter.
@@ -138,9 +140,9 @@ impl<'a> Drain<'a> {
         let begin = Instant::now();
         let deadline = profile.drain_deadline;
         while !self.is_exhausted {
-            let depth = self.look().await;
+            let depth = self.query_depth().await;
             let arrival = self.arrival();
-            let is_out_of_time = begin.elapsed() >= LAST_LOOK && !self.is_exhausted;
+            let is_out_of_time = begin.elapsed() >= EXTRA_QUERY_TIME && !self.is_exhausted;
             match depth {
                 Ok(Some(0)) if is_out_of_time => {
                     return Some(Doubt::Unfinished(
@@ -175,7 +177,7 @@ impl<'a> Drain<'a> {
     ///
     /// This matters only if a message counts as received before the server hears of it. A job that outlasts the
     /// server's ack wait is done for us, but the server still holds it.
-    async fn is_settled(&self) -> bool {
+    async fn has_server_taken_all_acks(&self) -> bool {
         if !self.acknowledges_late {
             return true;
         }
@@ -206,14 +208,14 @@ impl<'a> Drain<'a> {
     }
 
     /// Updates and returns whether the queue is exhausted. `arrival` says what the consumers still lack. The servers
-    /// are asked only if that makes it worth a look.
-    async fn poll(&mut self, arrival: Arrival) -> bool {
-        if self.is_worth_a_look(arrival) {
-            // `look` updates `is_exhausted`, also if the query fails.
-            let _ = self.look().await;
+    /// are asked only if `should_query_depth` says so.
+    async fn check_exhaustion(&mut self, arrival: Arrival) -> bool {
+        if self.should_query_depth(arrival) {
+            // `query_depth` updates `is_exhausted`, also if the query fails.
+            let _ = self.query_depth().await;
         } else {
             let was_seen_empty = false;
-            self.observe(arrival, was_seen_empty);
+            self.update_exhaustion(arrival, was_seen_empty);
         }
         self.is_exhausted
     }
@@ -221,13 +223,13 @@ impl<'a> Drain<'a> {
     /// Whether to ask the servers for their depth: once consumers are silent, or have lost a subscription.
     ///
     /// Consumers that try to subscribe to a queue that is gone never fall silent.
-    fn is_worth_a_look(&self, arrival: Arrival) -> bool {
+    fn should_query_depth(&self, arrival: Arrival) -> bool {
         arrival.is_silent() || self.pool.signals.subscription_errors.lock().count() > 0
     }
 
     /// Asks how many messages the servers hold, and updates `is_exhausted`. Returns `Ok(None)` if the backend does not
     /// tell. The error says why the query failed, or that the queue is gone.
-    async fn look(&mut self) -> Result<Option<u64>, String> {
+    async fn query_depth(&mut self) -> Result<Option<u64>, String> {
         let remaining = depth_of_remaining(self.topics).await;
         let arrival = self.arrival();
         let received = self.pool.received();
@@ -235,7 +237,8 @@ impl<'a> Drain<'a> {
         let Remaining { depth, gone } = match remaining {
             Ok(remaining) => remaining,
             Err(error) => {
-                self.observe(arrival, false);
+                let was_seen_empty = false;
+                self.update_exhaustion(arrival, was_seen_empty);
                 return Err(error);
             }
         };
@@ -259,7 +262,7 @@ impl<'a> Drain<'a> {
             Some(held) => held == 0,
             None => self.is_empty_by_ledgers(arrival),
         };
-        self.observe(arrival, is_empty);
+        self.update_exhaustion(arrival, is_empty);
         Ok(held)
     }
 
@@ -269,9 +272,9 @@ impl<'a> Drain<'a> {
         !self.has_faults && arrival.outstanding == 0 && self.pool.has_received_all_acknowledged()
     }
 
-    /// Updates `is_exhausted` from one look at the queue. The queue is exhausted once it has stayed empty for long
+    /// Updates `is_exhausted` from one query of the depth. The queue is exhausted once it has stayed empty for long
     /// enough, while consumers received nothing and clients had no new error.
-    fn observe(&mut self, arrival: Arrival, is_empty: bool) {
+    fn update_exhaustion(&mut self, arrival: Arrival, is_empty: bool) {
         if !is_empty || !arrival.is_silent() {
             self.empty = None;
             self.is_exhausted = false;
@@ -284,7 +287,7 @@ impl<'a> Drain<'a> {
             _ => Empty { since: Instant::now(), client_errors },
         };
         self.empty = Some(empty);
-        self.is_exhausted = empty.since.elapsed() >= arrival.empty_for();
+        self.is_exhausted = empty.since.elapsed() >= arrival.required_empty_time();
     }
 }
 
@@ -301,7 +304,7 @@ pub(super) async fn depth(topics: &[Arc<dyn Topic>]) -> Result<Depth, String> {
 /// failing. The error says why any other query failed.
 async fn depth_of_remaining(topics: &[Arc<dyn Topic>]) -> Result<Remaining, String> {
     let mut all = Remaining { depth: Depth { ready: Some(0), unacknowledged: Some(0) }, gone: None };
-    let asking = stream::iter(topics).map(|topic| timeout(DEPTH_LIMIT, topic.depth()));
+    let asking = stream::iter(topics).map(|topic| timeout(DEPTH_TIMEOUT, topic.depth()));
     let mut answers = asking.buffered(TOPICS_AT_ONCE);
     while let Some(answer) = answers.next().await {
         match answer {
@@ -311,7 +314,7 @@ async fn depth_of_remaining(topics: &[Arc<dyn Topic>]) -> Result<Remaining, Stri
             }
             Ok(Err(DepthError::Gone { answer, .. })) => all.gone = Some(answer),
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("no answer within {DEPTH_LIMIT:?}")),
+            Err(_) => return Err(format!("no answer within {DEPTH_TIMEOUT:?}")),
         }
     }
     Ok(all)

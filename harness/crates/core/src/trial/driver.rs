@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 use super::assemble::{PhaseMark, STOP_MARGIN};
 use super::barrier::Barrier;
 use super::bottleneck::{HiddenThreads, ThreadTimes};
-use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, all_answered};
+use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, wait_for_replies};
 use super::usage::OwnUsage;
-use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
+use super::{STEP_TIMEOUT, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
@@ -36,8 +36,8 @@ const LEAD_FOR_SENDER_NS: u64 = 20_000;
 pub(super) const TICK: Duration = Duration::from_millis(200);
 /// Two reports that are closer than this, such as the start and the first tick, show no rate.
 const RATE_SPAN_MIN_S: f64 = 0.05;
-/// A sending thread waits for the last answers of a segment, and has as long again to reply.
-const REPLY_DEADLINE: Duration = SETTLE_DEADLINE.saturating_mul(2);
+/// A sending thread waits for the last outcomes of a segment, and has as long again to reply.
+const REPLY_DEADLINE: Duration = STEP_TIMEOUT.saturating_mul(2);
 
 /// The threads of a trial, as the driver sees them.
 pub(crate) trait Threads {
@@ -55,7 +55,7 @@ pub(crate) trait Threads {
 
     /// Awaits `load`, which lasts as long as one phase. An implementation can do more around it, such as pausing
     /// consumers. If the next phase follows at once, it must return as soon as `load` does.
-    async fn during(
+    async fn run_phase(
         &self,
         _: &PhaseOrder,
         load: impl Future<Output = PhaseEnd>,
@@ -72,11 +72,11 @@ pub(crate) trait Threads {
 pub(crate) struct PhaseEnd {
     pub(crate) mark: PhaseMark,
     /// Whether the next phase has begun. Otherwise every message that was sent has its outcome by now.
-    pub(crate) is_followed: bool,
+    pub(crate) has_next_begun: bool,
 }
 
-/// What became of the phases.
-pub(crate) struct Driven {
+/// The load as it was sent: when it began, how far it got, and why it failed if it did.
+pub(crate) struct SentLoad {
     /// When the load began.
     pub(crate) origin: Nanos,
     /// One for each phase that was begun.
@@ -90,7 +90,7 @@ pub(crate) struct Driven {
 pub(crate) struct Driver<'a, T> {
     pub(crate) threads: &'a T,
     pub(crate) plan: &'a Plan,
-    pub(crate) spec: &'a TrialConfig,
+    pub(crate) config: &'a TrialConfig,
     pub(crate) windows: &'a WindowClock,
     pub(crate) stop: &'a CancellationToken,
 }
@@ -107,50 +107,53 @@ struct SegmentProgress<'o> {
 impl<T: Threads> Driver<'_, T> {
     /// Runs one segment after the other, and returns the marks of their phases. It ends early after a stop signal,
     /// after a sender's error, or if the subject has fallen too far behind or has died.
-    pub(crate) async fn run(&self, barrier: &mut Barrier, events: &mut dyn FnMut(Event)) -> Driven {
-        let profile = &self.spec.profile;
+    pub(crate) async fn run(&self, barrier: &mut Barrier, events: &mut dyn FnMut(Event)) -> SentLoad {
+        let profile = &self.config.profile;
         let lead_ns = LEAD_NS.max(LEAD_FOR_SENDER_NS * self.threads.senders().len() as u64);
         // With several shards, their coordinator sets the start. A single shard gets `None`, and starts by itself.
-        let ordered_start = barrier.begin(0, || self.threads.totals(clock::now()), self.stop, events).await;
+        let ordered_start =
+            barrier.wait_for_start(0, || self.threads.totals(clock::now()), self.stop, events).await;
         let usage_before = OwnUsage::now().with_network();
         let origin = ordered_start.unwrap_or_else(|| clock::now() + lead_ns);
         self.windows.start(origin);
         events(Event::Started { at_ns: origin, planned_s: profile.planned_duration().as_secs_f64() });
 
-        let mut driven = Driven { origin, marks: Vec::new(), usage_before, failure: None };
-        let mut behind = BehindWatch::new(profile);
+        let mut sent_load = SentLoad { origin, marks: Vec::new(), usage_before, failure: None };
+        let mut lateness = BehindWatch::new(profile);
         for phases in profile.segments() {
             let mut start = origin;
             // Every segment but the first waits for the one before it.
-            if let Some(last_mark) = driven.marks.last() {
+            if let Some(last_mark) = sent_load.marks.last() {
                 // With several shards, only their coordinator knows what is outstanding.
                 if !barrier.is_coordinated() {
                     let last_phase = &profile.phases[phases.start - 1];
-                    let late_ns = self.catch_up(last_phase, last_mark).await;
+                    let late_ns = self.wait_for_consumers(last_phase, last_mark).await;
                     let acknowledged = self.threads.totals(origin).acknowledged;
                     // Give up if the subject is too late with its phases, or acknowledged nothing in the last segment.
-                    if behind.ends_trial(last_phase, late_ns) || behind.has_died(last_phase, acknowledged) {
+                    if lateness.ends_trial(last_phase, late_ns) || lateness.has_died(last_phase, acknowledged)
+                    {
                         break;
                     }
                 }
-                let ordered_start =
-                    barrier.begin(phases.start, || self.threads.totals(origin), self.stop, events).await;
+                let ordered_start = barrier
+                    .wait_for_start(phases.start, || self.threads.totals(origin), self.stop, events)
+                    .await;
                 start = ordered_start.unwrap_or_else(|| clock::now() + lead_ns);
             }
             if self.stop.is_cancelled() {
                 break;
             }
-            if let Err(error) = self.run_segment(phases, start, &mut driven, events).await {
-                driven.failure = Some(error);
+            if let Err(error) = self.run_segment(phases, start, &mut sent_load, events).await {
+                sent_load.failure = Some(error);
                 break;
             }
         }
-        driven
+        sent_load
     }
 
     /// Waits for the consumers to receive the messages that `phase` left outstanding. Returns how long after the
     /// phase's planned end they were done. Returns `None` if `CATCH_UP_MAX` passes or a stop signal comes first.
-    async fn catch_up(&self, phase: &Phase, mark: &PhaseMark) -> Option<Nanos> {
+    async fn wait_for_consumers(&self, phase: &Phase, mark: &PhaseMark) -> Option<Nanos> {
         let receiving = async {
             if phase.consumers == Consumers::Running {
                 self.threads.until_received().await;
@@ -162,12 +165,12 @@ impl<T: Threads> Driver<'_, T> {
         }
     }
 
-    /// Has the threads send these `phases` from `start` on, and adds a mark for each to `driven`.
+    /// Has the threads send these `phases` from `start` on, and adds a mark for each to `sent_load`.
     async fn run_segment(
         &self,
         phases: Range<usize>,
         start: Nanos,
-        driven: &mut Driven,
+        sent_load: &mut SentLoad,
         events: &mut dyn FnMut(Event),
     ) -> Result<(), TrialError> {
         let senders = self.threads.senders();
@@ -177,37 +180,37 @@ impl<T: Threads> Driver<'_, T> {
             start,
             sender_count,
             self.plan,
-            self.spec,
+            self.config,
             self.threads.halt(),
         ));
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for orders in senders {
-            let (answer, answered) = oneshot::channel();
+            let (reply_sender, reply) = oneshot::channel();
             // A thread that has ended reports its error when it is joined.
-            let _ = orders.send((Arc::clone(&segment), answer)).await;
-            answers.push(answered);
+            let _ = orders.send((Arc::clone(&segment), reply_sender)).await;
+            replies.push(reply);
         }
 
         // Marking the phases and reporting progress run side by side, and both emit events.
         let events = RefCell::new(events);
         let emit = |event| events.borrow_mut()(event);
         let progress = SegmentProgress {
-            origin: driven.origin,
-            sent_before: self.threads.totals(driven.origin).sent,
+            origin: sent_load.origin,
+            sent_before: self.threads.totals(sent_load.origin).sent,
             begun: RefCell::default(),
         };
         let all_sent = CancellationToken::new();
         let sending = async {
-            let result = self.until_answered(&segment, answers).await;
+            let result = self.wait_for_senders(&segment, replies).await;
             all_sent.cancel();
             result
         };
-        let marking = self.mark_phases(&segment, &progress, &all_sent, &mut driven.marks, &emit);
+        let marking = self.mark_phases(&segment, &progress, &all_sent, &mut sent_load.marks, &emit);
         tokio::select! {
             (result, ()) = async { tokio::join!(sending, marking) } => result,
             never = self.report_progress(&progress, &emit) => never,
             // If the load was extended to outlast the faults, this halts it once they are over.
-            never = segment.end_extension() => never,
+            never = segment.halt_after_faults() => never,
         }
     }
 
@@ -227,15 +230,15 @@ impl<T: Threads> Driver<'_, T> {
             let until_end = async {
                 order.until_planned_end().await;
                 // Only now is it known whether a halt leaves out the next phase.
-                let is_followed = orders.peek().is_some();
-                if !is_followed {
+                let has_next_begun = orders.peek().is_some();
+                if !has_next_begun {
                     all_sent.cancelled().await;
                 }
-                is_followed
+                has_next_begun
             };
             marks.push(self.mark_phase(order, progress.origin, until_end, emit).await);
         }
-        self.count_offered(progress);
+        self.update_offered_counters(progress);
     }
 
     /// Announces one phase, waits for its end, and returns its times, counts and CPU use. `until_end` does the waiting,
@@ -248,36 +251,36 @@ impl<T: Threads> Driver<'_, T> {
         emit: &dyn Fn(Event),
     ) -> PhaseMark {
         let index = usize::from(order.index);
-        let phase = &self.spec.profile.phases[index];
+        let phase = &self.config.profile.phases[index];
         // Read before paused consumers resume: they may receive their whole backlog at once.
         let received_before = self.threads.totals(origin).received;
         emit(Event::Phase { name: phase.name.clone(), measured: phase.measured });
         let load = async {
             let usage_before = OwnUsage::now();
-            let thread_times = ThreadTimes::at_start_of_phase(self.spec, index);
+            let thread_times = ThreadTimes::at_start_of_phase(self.config, index);
             // Where the system does not show a client library's threads, their CPU time has to be inferred.
-            let hidden_threads = HiddenThreads::in_trial(self.spec);
-            let is_followed = until_end.await;
+            let hidden_threads = HiddenThreads::in_trial(self.config);
+            let has_next_begun = until_end.await;
             let mark = PhaseMark {
                 start: order.start,
                 planned_end: order.planned_end.min(order.halt.triggered_at()),
-                sent_by: if is_followed { order.planned_end } else { clock::now() },
-                received_while: self.threads.totals(origin).received - received_before,
+                sending_ended: if has_next_begun { order.planned_end } else { clock::now() },
+                received_while_sending: self.threads.totals(origin).received - received_before,
                 own_cpu_s: OwnUsage::now().cpu_s - usage_before.cpu_s,
                 saturated_thread: thread_times.saturated().or_else(|| hidden_threads.as_ref()?.suspected()),
                 has_hidden_threads: hidden_threads.is_some(),
             };
-            PhaseEnd { mark, is_followed }
+            PhaseEnd { mark, has_next_begun }
         };
-        self.threads.during(order, load, emit).await.mark
+        self.threads.run_phase(order, load, emit).await.mark
     }
 
     /// Waits until all sending threads have replied that they are done with a segment. If one fails or is overdue,
     /// halts the others and returns the error.
-    async fn until_answered(
+    async fn wait_for_senders(
         &self,
         segment: &SegmentOrder,
-        answers: Vec<ReplyReceiver>,
+        replies: Vec<ReplyReceiver>,
     ) -> Result<(), TrialError> {
         let overdue = async {
             segment.last().until_over().await;
@@ -287,7 +290,7 @@ impl<T: Threads> Driver<'_, T> {
         };
         let result = tokio::select! {
             biased;
-            answered = all_answered(answers, T::SENDER) => answered,
+            reply = wait_for_replies(replies, T::SENDER) => reply,
             overdue = overdue => overdue,
         };
         if result.is_err() {
@@ -297,10 +300,10 @@ impl<T: Threads> Driver<'_, T> {
     }
 
     /// Tells the dashboard's counters how many messages each phase that has begun has offered by now.
-    fn count_offered(&self, progress: &SegmentProgress<'_>) {
+    fn update_offered_counters(&self, progress: &SegmentProgress<'_>) {
         let sent = self.threads.totals(progress.origin).sent - progress.sent_before;
         for order in progress.begun.borrow().iter() {
-            self.spec.counters.offer(usize::from(order.index), self.offered(order, sent));
+            self.config.counters.offer(usize::from(order.index), self.offered_so_far(order, sent));
         }
     }
 
@@ -308,7 +311,7 @@ impl<T: Threads> Driver<'_, T> {
     ///
     /// An open phase offers all that is due, even if the subject holds the senders up. A closed phase is a segment of
     /// its own, and offers what that segment has `sent`.
-    fn offered(&self, order: &PhaseOrder, sent: u64) -> u64 {
+    fn offered_so_far(&self, order: &PhaseOrder, sent: u64) -> u64 {
         let until = clock::now().min(order.halt.triggered_at());
         let Some(schedule) = &self.plan.phases[usize::from(order.index)].schedule else { return sent };
         if until >= order.planned_end {
@@ -339,7 +342,7 @@ impl<T: Threads> Driver<'_, T> {
                     let rate_per_s = if span_s > RATE_SPAN_MIN_S { acknowledged / span_s } else { 0.0 };
                     last_at = now;
                     last_acknowledged = totals.acknowledged;
-                    self.count_offered(progress);
+                    self.update_offered_counters(progress);
                     emit(Event::Progress(Snapshot { rate_per_s, ..totals }));
                 }
             }

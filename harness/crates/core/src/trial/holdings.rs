@@ -109,10 +109,10 @@ impl CopyWatcher for Holdings {
 impl Holdings {
     /// Begins to watch which copies the children acknowledge and deliver. Returns `None` unless the queues are
     /// composites. Call it before they have clients.
-    pub(super) fn watch(topics: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<Arc<Self>> {
+    pub(super) fn watch(topics: &[Arc<dyn Topic>], config: &TrialConfig) -> Option<Arc<Self>> {
         let names = topics.first()?.composite()?.children();
         let children = names.map(|name| Child { name: name.to_owned(), ..Child::default() }).collect();
-        let holdings = Arc::new(Self { trial_id: trial.trial_id, children });
+        let holdings = Arc::new(Self { trial_id: config.trial_id, children });
         for composite in topics.iter().filter_map(|topic| topic.composite()) {
             // A trial's message ids are unique, so the composite need not add marks of its own to match the copies.
             composite.expect_unique_ids();

@@ -1,10 +1,10 @@
 //! Tracks messages from their sending to their acknowledgement.
 //!
-//! A fixed table: the producer takes a slot, the thread that reads acknowledgements gives it back. The slot
-//! is the token under which the backend reports the outcome, and the number of taken slots is the bound on
+//! A fixed table: the producer takes a *place* in it, the thread that reads acknowledgements gives it back. The place
+//! is the token under which the backend reports the outcome, and the number of taken places is the bound on
 //! messages in flight.
 //!
-//! A producer that waits at the bound is woken when a sixteenth of the slots is free, not at the first free slot.
+//! A producer that waits at the bound is woken when a sixteenth of the places is free, not at the first free place.
 //! Backends acknowledge in batches, and waking a thread for each message costs more than the message. Bounds below 32
 //! are kept exactly full.
 
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::clock::Nanos;
 
-/// The most slots that a producer takes ahead.
+/// The most places that a producer takes ahead.
 const SPARE_MAX: usize = 64;
 
 /// The data kept for a message until its outcome is known.
@@ -32,7 +32,7 @@ pub(super) struct Sent {
 
 /// A [`Sent`] that one thread writes and another reads.
 #[derive(Default)]
-struct Slot {
+struct Entry {
     due: AtomicU64,
     sent: AtomicU64,
     sequence: AtomicU64,
@@ -41,30 +41,30 @@ struct Slot {
 
 /// One producer's table.
 pub(super) struct InFlight {
-    slots: Box<[Slot]>,
-    /// A ring that holds the free slots from `head` to `tail`. Its length is a power of two, and it has room for every
-    /// slot. Either end moves once for a whole batch.
-    free: Box<[AtomicU32]>,
+    places: Box<[Entry]>,
+    /// A ring that holds the free places from `head` to `tail`. Its length is a power of two, and it has room for every
+    /// place. Either end moves once for a whole batch.
+    free_ring: Box<[AtomicU32]>,
     head: CachePadded<AtomicUsize>,
     tail: CachePadded<AtomicUsize>,
-    /// Held while `tail` moves. Taking a slot needs no lock, so a producer never waits for acknowledgements to be
+    /// Held while `tail` moves. Taking a place needs no lock, so a producer never waits for acknowledgements to be
     /// recorded.
     freeing: CachePadded<Mutex<()>>,
     /// The bound of the current phase.
     bound: AtomicU32,
-    freed: AtomicWaker,
+    waker: AtomicWaker,
 }
 
 impl InFlight {
     pub(super) fn new(capacity: u32) -> Self {
         Self {
-            slots: (0..capacity).map(|_| Slot::default()).collect(),
-            free: (0..capacity.next_power_of_two()).map(AtomicU32::new).collect(),
+            places: (0..capacity).map(|_| Entry::default()).collect(),
+            free_ring: (0..capacity.next_power_of_two()).map(AtomicU32::new).collect(),
             head: CachePadded::default(),
             tail: CachePadded::new(AtomicUsize::new(capacity as usize)),
             freeing: CachePadded::default(),
             bound: AtomicU32::new(capacity),
-            freed: AtomicWaker::new(),
+            waker: AtomicWaker::new(),
         }
     }
 
@@ -73,22 +73,22 @@ impl InFlight {
         self.bound.store(bound, Ordering::Release);
     }
 
-    /// Returns the number of taken slots at or below which a waiting producer is woken.
-    fn wake_below(&self) -> usize {
+    /// Returns the number of taken places at or below which a waiting producer is woken.
+    fn wake_threshold(&self) -> usize {
         let bound = self.bound.load(Ordering::Acquire);
         (bound - (bound / 16).max(1)) as usize
     }
 
-    /// Returns the cell of the ring of free slots at `position`. Positions only grow, so the mask wraps them around.
-    fn ring(&self, position: usize) -> &AtomicU32 {
-        &self.free[position & (self.free.len() - 1)]
+    /// Returns the cell of the ring of free places at `position`. Positions only grow, so the mask wraps them around.
+    fn ring_cell(&self, position: usize) -> &AtomicU32 {
+        &self.free_ring[position & (self.free_ring.len() - 1)]
     }
 
-    /// Takes as many free slots as the bound allows and `into` can hold, and writes them to its front. Returns their
+    /// Takes as many free places as the bound allows and `into` can hold, and writes them to its front. Returns their
     /// number, which is 0 at the bound.
     pub(super) fn try_take_many(&self, into: &mut [u32]) -> usize {
-        // The table is sized for the phase with the highest bound. In other phases, the surplus slots must stay free.
-        let reserved = self.slots.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
+        // The table is sized for the phase with the highest bound. In other phases, the surplus places must stay free.
+        let reserved = self.places.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
         let mut head = self.head.load(Ordering::Acquire);
         loop {
             let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
@@ -96,10 +96,10 @@ impl InFlight {
             if count == 0 {
                 return 0;
             }
-            for (offset, slot) in into[..count].iter_mut().enumerate() {
-                *slot = self.ring(head.wrapping_add(offset)).load(Ordering::Relaxed);
+            for (offset, place) in into[..count].iter_mut().enumerate() {
+                *place = self.ring_cell(head.wrapping_add(offset)).load(Ordering::Relaxed);
             }
-            // Simulated users take slots from several threads, so another thread may have moved `head`. Then try again.
+            // Simulated users take places from several threads, so another thread may have moved `head`. Then try again.
             match self.head.compare_exchange(
                 head,
                 head.wrapping_add(count),
@@ -112,28 +112,28 @@ impl InFlight {
         }
     }
 
-    /// Takes a slot if fewer than the bound are taken.
+    /// Takes a place if fewer than the bound are taken.
     pub(super) fn try_take(&self) -> Option<u32> {
-        let mut slot = [0];
-        if self.try_take_many(&mut slot) == 1 { Some(slot[0]) } else { None }
+        let mut place = [0];
+        if self.try_take_many(&mut place) == 1 { Some(place[0]) } else { None }
     }
 
-    /// Waits for a slot.
+    /// Waits for a place.
     pub(super) async fn take(&self) -> u32 {
         poll_fn(|context| {
-            if let Some(slot) = self.try_take() {
-                return Poll::Ready(slot);
+            if let Some(place) = self.try_take() {
+                return Poll::Ready(place);
             }
-            self.freed.register(context.waker());
-            // Check again: a slot freed before the registration caused no wake-up.
+            self.waker.register(context.waker());
+            // Check again: a place freed before the registration caused no wake-up.
             self.try_take().map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }
 
-    /// Fills a taken slot, before the message is handed to the backend.
-    pub(super) fn fill(&self, slot: u32, message: Sent) {
-        let entry = &self.slots[slot as usize];
+    /// Fills a taken place, before the message is handed to the backend.
+    pub(super) fn fill(&self, place: u32, message: Sent) {
+        let entry = &self.places[place as usize];
         entry.due.store(message.due, Ordering::Relaxed);
         entry.sent.store(message.sent, Ordering::Relaxed);
         entry.sequence.store(message.sequence, Ordering::Relaxed);
@@ -141,9 +141,9 @@ impl InFlight {
         entry.phase.store(u32::from(message.phase), Ordering::Release);
     }
 
-    /// Returns the data of the message in a taken slot.
-    pub(super) fn read(&self, slot: u32) -> Sent {
-        let entry = &self.slots[slot as usize];
+    /// Returns the data of the message in a taken place.
+    pub(super) fn read(&self, place: u32) -> Sent {
+        let entry = &self.places[place as usize];
         let phase = entry.phase.load(Ordering::Acquire);
         Sent {
             due: entry.due.load(Ordering::Relaxed),
@@ -153,84 +153,84 @@ impl InFlight {
         }
     }
 
-    /// Gives a slot back.
-    pub(super) fn free(&self, slot: u32) {
-        self.free_all([slot]);
+    /// Gives a place back.
+    pub(super) fn free(&self, place: u32) {
+        self.free_all([place]);
     }
 
-    /// Gives slots back, and wakes the producer at most once.
-    pub(super) fn free_all(&self, slots: impl IntoIterator<Item = u32>) {
+    /// Gives places back, and wakes the producer at most once.
+    pub(super) fn free_all(&self, places: impl IntoIterator<Item = u32>) {
         let freeing = self.freeing.lock();
         let mut tail = self.tail.load(Ordering::Relaxed);
-        for slot in slots {
-            self.ring(tail).store(slot, Ordering::Relaxed);
+        for place in places {
+            self.ring_cell(tail).store(place, Ordering::Relaxed);
             tail = tail.wrapping_add(1);
         }
         // A stale `head` can only make `taken` too small, which costs a needless wake-up and loses none.
         let free = tail.wrapping_sub(self.head.load(Ordering::Acquire));
         self.tail.store(tail, Ordering::Release);
         drop(freeing);
-        let taken = self.slots.len().saturating_sub(free);
-        if taken <= self.wake_below() {
-            self.freed.wake();
+        let taken = self.places.len().saturating_sub(free);
+        if taken <= self.wake_threshold() {
+            self.waker.wake();
         }
     }
 
-    /// Returns how many slots are taken.
+    /// Returns how many places are taken.
     fn taken(&self) -> usize {
         let head = self.head.load(Ordering::Acquire);
         let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
-        self.slots.len().saturating_sub(free)
+        self.places.len().saturating_sub(free)
     }
 }
 
-/// Slots that a producer has taken ahead, so that it touches the table once for many messages. It gives them back when
+/// Places that a producer has taken ahead, so that it touches the table once for many messages. It gives them back when
 /// it is dropped.
-pub(super) struct SpareSlots<'a> {
+pub(super) struct SparePlaces<'a> {
     table: &'a InFlight,
-    slots: [u32; SPARE_MAX],
+    places: [u32; SPARE_MAX],
     count: usize,
 }
 
-impl<'a> SpareSlots<'a> {
+impl<'a> SparePlaces<'a> {
     pub(super) fn new(table: &'a InFlight) -> Self {
-        Self { table, slots: [0; SPARE_MAX], count: 0 }
+        Self { table, places: [0; SPARE_MAX], count: 0 }
     }
 
-    /// Takes a spare slot, and fetches more from the table if there is none. Returns `None` if the bound on messages in
+    /// Takes a spare place, and fetches more from the table if there is none. Returns `None` if the bound on messages in
     /// flight is reached.
     #[inline]
     pub(super) fn try_take(&mut self) -> Option<u32> {
         if self.count == 0 {
-            self.count = self.table.try_take_many(&mut self.slots);
+            self.count = self.table.try_take_many(&mut self.places);
         }
         if self.count == 0 {
             return None;
         }
         self.count -= 1;
-        Some(self.slots[self.count])
+        Some(self.places[self.count])
     }
 
-    /// Puts a slot back among the spares. `unused` is the slot of the last message if its outcome was known at once,
+    /// Puts a place back among the spares. `unused` is the place of the last message if its outcome was known at once,
     /// and `None` if that message is still in flight.
     #[inline]
-    pub(super) fn keep(&mut self, unused: Option<u32>) {
-        if let Some(slot) = unused {
-            self.slots[self.count] = slot;
+    pub(super) fn put_back(&mut self, unused: Option<u32>) {
+        if let Some(place) = unused {
+            self.places[self.count] = place;
             self.count += 1;
         }
     }
 }
 
-impl Drop for SpareSlots<'_> {
+impl Drop for SparePlaces<'_> {
     fn drop(&mut self) {
-        self.table.free_all(self.slots[..self.count].iter().copied());
+        self.table.free_all(self.places[..self.count].iter().copied());
     }
 }
 
 impl std::fmt::Debug for InFlight {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "InFlight({} of {})", self.taken(), self.slots.len())
+        write!(f, "InFlight({} of {})", self.taken(), self.places.len())
     }
 }
 
@@ -254,25 +254,25 @@ mod tests {
     fn a_batch_stops_at_the_bound() {
         let table = InFlight::new(6);
         table.set_bound(5);
-        let mut slots = [0; 4];
-        assert_eq!((table.try_take_many(&mut slots), slots), (4, [0, 1, 2, 3]));
-        assert_eq!(table.try_take_many(&mut slots), 1);
+        let mut places = [0; 4];
+        assert_eq!((table.try_take_many(&mut places), places), (4, [0, 1, 2, 3]));
+        assert_eq!(table.try_take_many(&mut places), 1);
         table.free_all([3, 1, 0]);
-        assert_eq!((table.try_take_many(&mut slots), &slots[..3]), (3, &[5, 3, 1][..]));
+        assert_eq!((table.try_take_many(&mut places), &places[..3]), (3, &[5, 3, 1][..]));
     }
 
     #[test]
-    fn no_slot_is_taken_twice_by_threads_that_race() {
+    fn no_place_is_taken_twice_by_threads_that_race() {
         let table = InFlight::new(7);
         let holders: Vec<_> = (0..7).map(|_| AtomicU32::new(0)).collect();
         let work = || {
-            let mut slots = [0; 3];
+            let mut places = [0; 3];
             for _ in 0..50_000 {
-                let count = table.try_take_many(&mut slots);
-                let holders = || slots[..count].iter().map(|slot| &holders[*slot as usize]);
+                let count = table.try_take_many(&mut places);
+                let holders = || places[..count].iter().map(|place| &holders[*place as usize]);
                 assert!(holders().all(|holders| holders.fetch_add(1, Ordering::Relaxed) == 0));
                 holders().for_each(|holders| holders.store(0, Ordering::Relaxed));
-                table.free_all(slots[..count].iter().copied());
+                table.free_all(places[..count].iter().copied());
             }
         };
         std::thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(work)));
@@ -280,15 +280,15 @@ mod tests {
     }
 
     #[test]
-    fn a_waiter_is_woken_once_enough_slots_are_free() {
+    fn a_waiter_is_woken_once_enough_places_are_free() {
         for (bound, freed) in [(1, 1), (31, 1), (64, 4)] {
             let table = std::sync::Arc::new(InFlight::new(bound));
-            let slots: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();
+            let places: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();
             let other = std::sync::Arc::clone(&table);
             let runtime = crate::runtime::on_this_thread().unwrap();
             let waiter = std::thread::spawn(move || runtime.block_on(other.take()));
-            slots[..freed].iter().for_each(|slot| table.free(*slot));
-            assert!(slots[..freed].contains(&waiter.join().unwrap()));
+            places[..freed].iter().for_each(|place| table.free(*place));
+            assert!(places[..freed].contains(&waiter.join().unwrap()));
         }
     }
 }

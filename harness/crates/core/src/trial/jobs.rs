@@ -69,17 +69,17 @@ impl Jobs {
     pub(super) fn prepare(
         queues: &[Arc<dyn Topic>],
         plan: &Plan,
-        trial: &TrialConfig,
+        config: &TrialConfig,
     ) -> Result<Option<Arc<Self>>, QueueError> {
-        let profile = &trial.profile;
+        let profile = &config.profile;
         let without_work = Consumer::default();
         let settings = match &profile.consumer {
             Some(settings) => settings,
             None if queues[0].receivers().always_have_jobs() => &without_work,
             None => return Ok(None),
         };
-        if trial.shard.of > 1
-            && let Some(reason) = why_one_shard(settings, trial)
+        if config.shard.of > 1
+            && let Some(reason) = why_one_shard(settings, config)
         {
             let reason = format!("must be 1 with {reason}");
             return Err(QueueError::Setting { backend: queues[0].backend(), setting: "shards", reason });
@@ -97,15 +97,15 @@ impl Jobs {
         }
         let abilities = queues[0].abilities();
         let members = settings.members(profile.workload.consumers);
-        let tally = Tally::new(settings, members.len(), abilities.delivery_limit, plan, trial);
+        let tally = Tally::new(settings, members.len(), abilities.delivery_limit, plan, config);
         Ok(Some(Arc::new(Self {
             plan_clock: tally.plan_clock.clone(),
             tally: Mutex::new(tally),
             settings: settings.clone(),
             members,
             abilities,
-            handler: trial.user_code.handler.clone(),
-            keys: if trial.user_code.handler.is_some() { plan.keys.clone() } else { Vec::new() },
+            handler: config.user_code.handler.clone(),
+            keys: if config.user_code.handler.is_some() { plan.keys.clone() } else { Vec::new() },
             server_moves_dead_letters,
             dead_letters: OnceLock::new(),
             planned_starts: (0..profile.phases.len()).map(|index| profile.planned_start(index)).collect(),
@@ -280,11 +280,11 @@ impl Jobs {
 }
 
 /// Returns why these jobs cannot run in several shards, as words for an error message, or `None` if they can.
-fn why_one_shard(settings: &Consumer, trial: &TrialConfig) -> Option<&'static str> {
+fn why_one_shard(settings: &Consumer, config: &TrialConfig) -> Option<&'static str> {
     if let Some(reason) = settings.needs_one_shard() {
         return Some(reason);
     }
-    let has_own_code = trial.profile.consumer.is_none() || trial.user_code.handler.is_some();
+    let has_own_code = config.profile.consumer.is_none() || config.user_code.handler.is_some();
     if has_own_code { Some("your own workers: one process counts a message's attempts") } else { None }
 }
 

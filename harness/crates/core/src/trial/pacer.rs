@@ -1,5 +1,5 @@
-//! Releases the slots of an open phase when they are due, for queues and stores alike. A *slot* is one message's place in
-//! the phase's schedule: a number with a due time.
+//! Releases the slots of an open phase when they are due, for queues and stores alike. A *slot* is one message in the
+//! phase's schedule: a number with a due time.
 //!
 //! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out. A
 //! wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
@@ -34,16 +34,16 @@ const SENDING_MAX_NS: Nanos = 200_000;
 
 /// When slots form a group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Slack {
+pub(crate) struct Grouping {
     /// How long a slot may wait for others, to share their wake-up.
     wait_ns: Nanos,
     /// Slots form groups only while their mean gap is below this. With 0 they never do.
-    spacing_ns: Nanos,
+    gap_below_ns: Nanos,
     /// The most slots in a group.
     group_max: u64,
 }
 
-impl Slack {
+impl Grouping {
     /// Derives the rule for groups from a profile's `pacing`. With many `senders`, the groups get smaller, or each
     /// sender would get its messages in rare bursts.
     pub(super) fn new(pacing: PacingFacts, senders: u16) -> Self {
@@ -54,7 +54,7 @@ impl Slack {
         let group_max = GROUP_MAX as u64 * SENDERS_WITH_FULL_GROUPS / u64::from(senders.max(1));
         Self {
             wait_ns: clock::nanos(pacing.slack()),
-            spacing_ns: clock::nanos(spacing),
+            gap_below_ns: clock::nanos(spacing),
             group_max: group_max.clamp(1, GROUP_MAX as u64),
         }
     }
@@ -63,7 +63,7 @@ impl Slack {
 /// A slot that is due.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DueSlot {
-    /// Its place in the phase's plan.
+    /// Its number in the phase's plan.
     pub(crate) number: u64,
     pub(crate) due: Nanos,
 }
@@ -76,11 +76,11 @@ pub(crate) struct Pacer<'a> {
     /// What is left of the current group.
     group: Range<u64>,
     /// When that group goes out.
-    release: Nanos,
+    release_at: Nanos,
     /// When the other tasks of this thread last had their turn.
     sending_since: Nanos,
-    /// Whether it is one of so many that they must change their order. See [`rest`](Self::rest).
-    rests: bool,
+    /// Whether it is one of so many that they must change their order. See [`rest_randomly`](Self::rest_randomly).
+    rests_between_groups: bool,
 }
 
 impl<'a> Pacer<'a> {
@@ -91,22 +91,22 @@ impl<'a> Pacer<'a> {
             order,
             timer,
             group: 0..0,
-            release: 0,
+            release_at: 0,
             sending_since: clock::now(),
-            rests: false,
+            rests_between_groups: false,
         })
     }
 
     /// Tells the pacer how many producers there are. With more than `THREADS_MIN`, it rests before it takes each group.
-    pub(super) fn among(self, producers: u16) -> Self {
-        Self { rests: usize::from(producers) > THREADS_MIN, ..self }
+    pub(super) fn with_producer_count(self, producers: u16) -> Self {
+        Self { rests_between_groups: usize::from(producers) > THREADS_MIN, ..self }
     }
 
     /// Sleeps for a random time, so that the pacers take their groups in a changing order.
     ///
     /// In a fixed order, a server that stalls once a second would always hit the same topics.
-    async fn rest(&self) {
-        let next = self.order.next_slot.load(Ordering::Relaxed);
+    async fn rest_randomly(&self) {
+        let next = self.order.first_unclaimed_slot.load(Ordering::Relaxed);
         if next >= self.schedule.slots() {
             return;
         }
@@ -124,15 +124,15 @@ impl<'a> Pacer<'a> {
     /// then stay unsent, which the phase reports.
     pub(crate) async fn next(&mut self) -> io::Result<Option<DueSlot>> {
         let order = self.order;
-        if self.rests && self.group.is_empty() {
-            self.rest().await;
+        if self.rests_between_groups && self.group.is_empty() {
+            self.rest_randomly().await;
         }
         let mut now = clock::now();
-        if !self.ensure_group() {
+        if !self.claim_group_if_empty() {
             return Ok(None);
         }
-        if now < self.release {
-            now = self.timer.until(self.release, || order.halt.is_triggered()).await?;
+        if now < self.release_at {
+            now = self.timer.until(self.release_at, || order.halt.is_triggered()).await?;
             self.sending_since = now;
         }
         // A pacer that is behind never sleeps, so it must yield for its client to write and read.
@@ -147,24 +147,24 @@ impl<'a> Pacer<'a> {
     /// Returns the next slot if it may go out at `now` without a wait. `None` means that the caller must await `next`,
     /// which may rest, sleep, yield or find the phase over. `now` must not lie in the future.
     #[inline]
-    pub(crate) fn next_at_once(&mut self, now: Nanos) -> Option<DueSlot> {
-        if self.rests && self.group.is_empty() {
+    pub(crate) fn try_next(&mut self, now: Nanos) -> Option<DueSlot> {
+        if self.rests_between_groups && self.group.is_empty() {
             return None;
         }
-        if !self.ensure_group() {
+        if !self.claim_group_if_empty() {
             return None;
         }
-        let is_released = now >= self.release;
+        let is_released = now >= self.release_at;
         let must_yield = now > self.sending_since + SENDING_MAX_NS;
         if is_released && !must_yield { self.take_slot(now) } else { None }
     }
 
     /// Takes the next group, if the current one is empty. Returns false if the phase has none left.
     #[inline]
-    fn ensure_group(&mut self) -> bool {
+    fn claim_group_if_empty(&mut self) -> bool {
         if self.group.is_empty() {
-            let Some(group) = self.take_group() else { return false };
-            self.release = self.due(group.end - 1);
+            let Some(group) = self.claim_next_group() else { return false };
+            self.release_at = self.due(group.end - 1);
             self.group = group;
         }
         true
@@ -183,7 +183,8 @@ impl<'a> Pacer<'a> {
     /// is not running, if no slot is waiting, or if `is_wanted` rejects the slot's number.
     pub(crate) fn take_early(&mut self, is_wanted: impl FnOnce(u64) -> bool) -> Option<DueSlot> {
         let now = clock::now();
-        let is_running = (self.order.start..self.order.end).contains(&now) && !self.order.halt.is_triggered();
+        let is_running =
+            (self.order.start..self.order.latest_end).contains(&now) && !self.order.halt.is_triggered();
         if !is_running || self.group.is_empty() || !is_wanted(self.group.start) {
             return None;
         }
@@ -192,11 +193,16 @@ impl<'a> Pacer<'a> {
 
     /// Claims the next group of slots, by moving the counter that all pacers share past them. Returns `None` if all
     /// slots of the phase are taken.
-    fn take_group(&self) -> Option<Range<u64>> {
-        let mut first = self.order.next_slot.load(Ordering::Relaxed);
+    fn claim_next_group(&self) -> Option<Range<u64>> {
+        let mut first = self.order.first_unclaimed_slot.load(Ordering::Relaxed);
         while first < self.schedule.slots() {
-            let end = group_end(self.schedule, first, self.order.slack);
-            match self.order.next_slot.compare_exchange(first, end, Ordering::Relaxed, Ordering::Relaxed) {
+            let end = group_end(self.schedule, first, self.order.grouping);
+            match self.order.first_unclaimed_slot.compare_exchange(
+                first,
+                end,
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+            ) {
                 Ok(_) => return Some(first..end),
                 Err(next) => first = next,
             }
@@ -213,25 +219,25 @@ impl<'a> Pacer<'a> {
 /// Returns the exclusive end of the group that begins with the slot `first`.
 ///
 /// At a low rate, each slot is a group of its own. At a high rate, the group has the slots that are due within
-/// `slack.wait_ns` of the first, up to `slack.group_max`.
-fn group_end(schedule: &Schedule, first: u64, slack: Slack) -> u64 {
+/// `grouping.wait_ns` of the first, up to `grouping.group_max`.
+fn group_end(schedule: &Schedule, first: u64, grouping: Grouping) -> u64 {
     let first_due = schedule.due_ns(first);
 
     let slots_ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
     let span_ahead_ns = schedule.due_ns(first + slots_ahead).saturating_sub(first_due);
     // Due times are rounded. The extra nanosecond keeps a rate exactly at the threshold from counting as high.
-    let is_rate_high = span_ahead_ns + 1 < slots_ahead.saturating_mul(slack.spacing_ns);
+    let is_rate_high = span_ahead_ns + 1 < slots_ahead.saturating_mul(grouping.gap_below_ns);
     if !is_rate_high {
         return first + 1;
     }
 
-    let limit = schedule.slots().min(first + slack.group_max);
-    let fits_whole = schedule.due_ns(limit - 1).saturating_sub(first_due) < slack.wait_ns;
+    let limit = schedule.slots().min(first + grouping.group_max);
+    let fits_whole = schedule.due_ns(limit - 1).saturating_sub(first_due) < grouping.wait_ns;
     if fits_whole {
         return limit;
     }
     for slot in first + 1..limit {
-        if schedule.due_ns(slot).saturating_sub(first_due) >= slack.wait_ns {
+        if schedule.due_ns(slot).saturating_sub(first_due) >= grouping.wait_ns {
             return slot;
         }
     }
@@ -255,15 +261,17 @@ mod tests {
         RateShape::Constant(Rate::per_second(per_s))
     }
 
-    fn slack(wait_ns: Nanos, above_per_s: Option<u64>) -> Slack {
-        Slack::new(PacingFacts::new(false, Duration::from_nanos(wait_ns), above_per_s), 1)
+    fn grouping(wait_ns: Nanos, above_per_s: Option<u64>) -> Grouping {
+        Grouping::new(PacingFacts::new(false, Duration::from_nanos(wait_ns), above_per_s), 1)
     }
 
     #[test]
     fn groups_begin_above_the_rate_that_is_given() {
         let first_group = |per_s| {
             let schedule = schedule(&constant(per_s), None);
-            (0..1_000).map(|first| group_end(&schedule, first, slack(SLACK_NS, Some(20_000))) - first).max()
+            (0..1_000)
+                .map(|first| group_end(&schedule, first, grouping(SLACK_NS, Some(20_000))) - first)
+                .max()
         };
         assert_eq!([10e3, 20e3, 30e3].map(first_group), [1, 1, 8].map(Some));
     }
@@ -272,7 +280,7 @@ mod tests {
         let mut groups = Vec::new();
         let mut first = 0;
         while first < schedule.slots() {
-            let end = group_end(schedule, first, slack(slack_ns, None));
+            let end = group_end(schedule, first, grouping(slack_ns, None));
             groups.push(first..end);
             first = end;
         }
@@ -310,16 +318,16 @@ mod tests {
             index: 0,
             start,
             planned_end: Nanos::MAX,
-            end: Nanos::MAX,
-            next_slot: Default::default(),
+            latest_end: Nanos::MAX,
+            first_unclaimed_slot: Default::default(),
             in_flight: 1,
             pacing: clock::Pacing::Sleep,
-            slack: slack(100_000, None),
+            grouping: grouping(100_000, None),
             halt: super::super::phase::Halt::new(),
         };
         let mut pacer = Pacer::new(&schedule, &order).unwrap();
         let mut dues_at =
-            |ns| Vec::from_iter(std::iter::from_fn(|| pacer.next_at_once(start + ns)).map(|it| it.due));
+            |ns| Vec::from_iter(std::iter::from_fn(|| pacer.try_next(start + ns)).map(|it| it.due));
         assert!(dues_at(89_999).is_empty());
         assert_eq!(dues_at(189_999), Vec::from_iter((0..10).map(|slot| start + slot * 10_000)));
         assert_eq!(dues_at(190_000).len(), 10);
@@ -330,7 +338,7 @@ mod tests {
     fn thousands_of_producers_get_small_groups() {
         let pacing = PacingFacts::new(false, Duration::from_nanos(SLACK_NS), None);
         let first_group =
-            |producers| group_end(&schedule(&constant(1e6), None), 0, Slack::new(pacing, producers));
+            |producers| group_end(&schedule(&constant(1e6), None), 0, Grouping::new(pacing, producers));
         assert_eq!([256, 4_000, 10_000].map(first_group), [64, 4, 1]);
     }
 

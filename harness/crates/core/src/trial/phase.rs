@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use tokio::sync::{mpsc, oneshot};
 
-use super::pacer::Slack;
+use super::pacer::Grouping;
 use super::{TrialConfig, TrialError};
 use crate::clock::{self, Nanos, Pacing, SLICE_NS};
 use crate::plan::{OVERRUN_MAX, Plan};
@@ -48,14 +48,15 @@ pub(crate) struct PhaseOrder {
     pub(crate) start: Nanos,
     /// When it ends by the profile, however early its last message was sent.
     pub(crate) planned_end: Nanos,
-    /// When a closed phase ends. The open phases of a segment all give up what is still unsent at the same time.
-    pub(crate) end: Nanos,
-    /// The next open slot of this phase, shared by all sending threads.
-    pub(crate) next_slot: Arc<AtomicU64>,
+    /// Nothing is sent from then on. For a closed phase that is its planned end. The open phases of a segment get time
+    /// to catch up, and all give up what is still unsent at the same time.
+    pub(crate) latest_end: Nanos,
+    /// The number of the next message that no sender has claimed, shared by all sending threads of an open phase.
+    pub(crate) first_unclaimed_slot: Arc<AtomicU64>,
     /// Each sender's bound on messages in flight.
     pub(crate) in_flight: u32,
     pub(crate) pacing: Pacing,
-    pub(crate) slack: Slack,
+    pub(crate) grouping: Grouping,
     /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
 }
@@ -68,15 +69,15 @@ impl SegmentOrder {
         start: Nanos,
         senders: u16,
         plan: &Plan,
-        spec: &TrialConfig,
+        config: &TrialConfig,
         halt: &Halt,
     ) -> Self {
-        let profile = &spec.profile;
+        let profile = &config.profile;
         let duration = profile.phases[indices.clone()].iter().map(|phase| phase.duration.0).sum();
         // All phases share one latest end, which gives a late schedule some time to catch up.
-        let end = plan.phases[indices.start].end_ns(start, duration);
+        let latest_end = plan.phases[indices.start].latest_end_ns(start, duration);
         let has_last_phase = indices.end == plan.phases.len();
-        let load_end = if has_last_phase { Some(spec.load_end.clone()) } else { None };
+        let load_end = if has_last_phase { Some(config.load_end.clone()) } else { None };
         let mut phases = Vec::new();
         let mut start = start;
         for index in indices {
@@ -85,11 +86,11 @@ impl SegmentOrder {
                 index: u16::try_from(index).expect("validated: at most 64 phases"),
                 start,
                 planned_end,
-                end,
-                next_slot: Arc::default(),
+                latest_end,
+                first_unclaimed_slot: Arc::default(),
                 in_flight: plan.phases[index].in_flight_each(senders),
                 pacing: profile.pacing,
-                slack: Slack::new(profile.pacing_facts(), senders),
+                grouping: Grouping::new(profile.pacing_facts(), senders),
                 halt: halt.clone(),
             });
             start = planned_end;
@@ -103,12 +104,12 @@ impl SegmentOrder {
         let first = &self.phases[0];
         self.phases.iter().take_while(move |phase| {
             let is_halted = phase.index > first.index && phase.halt.triggered_at() <= phase.start;
-            !is_halted && !self.skips(phase)
+            !is_halted && !self.is_needless_extension(phase)
         })
     }
 
     /// Whether `phase` is an extension of the load that the faults did not need.
-    fn skips(&self, phase: &PhaseOrder) -> bool {
+    fn is_needless_extension(&self, phase: &PhaseOrder) -> bool {
         let Some(load_end) = &self.load_end else { return false };
         if phase.index != self.last().index {
             return false;
@@ -127,13 +128,13 @@ impl SegmentOrder {
 
     /// Halts a load that was extended, once its faults are over. It never returns, so run it beside the load in a
     /// `select!`.
-    pub(super) async fn end_extension(&self) -> ! {
+    pub(super) async fn halt_after_faults(&self) -> ! {
         if let Some(load_end) = &self.load_end {
             let last = self.last();
             // This waits for the runner's order, which says how long the last phase must last.
             let needed_length = load_end.last_phase().await;
             // If the extension is skipped, the earlier phases may still be late, so give them their time to catch up.
-            let after_start = if self.skips(last) { OVERRUN_MAX } else { needed_length };
+            let after_start = if self.is_needless_extension(last) { OVERRUN_MAX } else { needed_length };
             let halt_at = last.start.saturating_add(clock::nanos(after_start));
             tokio::time::sleep(Duration::from_nanos(halt_at.saturating_sub(clock::now()))).await;
             last.halt.trigger();
@@ -146,21 +147,21 @@ impl PhaseOrder {
     /// Whether no further message may be sent at `now`.
     #[inline]
     pub(crate) fn is_over(&self, now: Nanos) -> bool {
-        now >= self.end || self.halt.is_triggered()
+        now >= self.latest_end || self.halt.is_triggered()
     }
 
-    /// Waits for the phase's `end`, after which nothing more may be sent, or for a halt.
+    /// Waits for the phase's `latest_end`, after which nothing more may be sent, or for a halt.
     pub(crate) async fn until_over(&self) {
-        self.until(self.end, HALT_CHECK).await;
+        self.sleep_until_or_halt(self.latest_end, HALT_CHECK).await;
     }
 
     /// Waits until the phase has lasted its planned duration, or until a halt.
     pub(super) async fn until_planned_end(&self) {
-        self.until(self.planned_end, Duration::from_nanos(SLICE_NS)).await;
+        self.sleep_until_or_halt(self.planned_end, Duration::from_nanos(SLICE_NS)).await;
     }
 
     /// Sleeps until `time`, and looks for a halt after each `halt_check`.
-    async fn until(&self, time: Nanos, halt_check: Duration) {
+    async fn sleep_until_or_halt(&self, time: Nanos, halt_check: Duration) {
         while !self.halt.is_triggered()
             && let Some(left) = time.checked_sub(clock::now())
         {
@@ -184,14 +185,14 @@ pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runt
 
 /// Waits for all replies, or for the first error. A dropped channel is reported as a panic, and `who` names the kind of
 /// thread in that error.
-pub(crate) async fn all_answered(answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
-    try_join_all(answers.into_iter().map(|answer| reply(answer, who))).await?;
+pub(crate) async fn wait_for_replies(replies: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
+    try_join_all(replies.into_iter().map(|reply| wait_for_reply(reply, who))).await?;
     Ok(())
 }
 
 /// Waits for one thread's reply. A thread drops its channel only if it panics, and `who` names it in that error.
-async fn reply(answer: ReplyReceiver, who: &str) -> Result<(), TrialError> {
-    match answer.await {
+async fn wait_for_reply(reply: ReplyReceiver, who: &str) -> Result<(), TrialError> {
+    match reply.await {
         Ok(result) => result,
         Err(_) => Err(TrialError::Panicked(who.to_owned())),
     }

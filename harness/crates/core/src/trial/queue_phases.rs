@@ -1,6 +1,7 @@
 //! What a phase means for the consumers of a queue: they pause and resume, and a backlog is built and drained.
 //!
-//! The *live load* is what producers send while a backlog drains. *Parity* is reached when only that is outstanding.
+//! The *live load* is what producers send while a backlog drains. The backlog is drained when only that is outstanding,
+//! which the record calls *parity*.
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
@@ -11,10 +12,10 @@ use queuebench_model::{Backlog, Trial};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::client_pool::{BacklogDrained, ClientPool};
 use super::consumer::PREFETCH;
 use super::driver::{PhaseEnd, Threads};
 use super::phase::{Halt, Orders, PhaseOrder};
-use super::workers::WorkerPool;
 use super::{Topic, TrialConfig, assignment, drain};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
@@ -27,20 +28,20 @@ const NEARLY_DRAINED: u64 = 100;
 const STUCK: Duration = Duration::from_secs(1);
 /// So long before paused consumers resume, the server is asked what they have prefetched. Their resumption must not
 /// wait for its answer.
-const PREFETCH_LOOK_NS: Nanos = 300_000_000;
+const PREFETCH_QUERY_AHEAD_NS: Nanos = 300_000_000;
 
 /// The threads of a queue's trial, with what its phases have shown.
 pub(super) struct QueuePhases<'a> {
-    pool: &'a WorkerPool,
+    pool: &'a ClientPool,
     topics: &'a [Arc<dyn Topic>],
     plan: &'a Plan,
-    spec: &'a TrialConfig,
+    config: &'a TrialConfig,
     stop: &'a CancellationToken,
     /// The messages of the phases that have ended, without those that were given up unsent.
-    due: Cell<u64>,
+    due_so_far: Cell<u64>,
     /// Present from when paused consumers resume until they have caught up, which may take several phases.
     resumed: Cell<Option<Resumed>>,
-    found: RefCell<Found>,
+    findings: RefCell<Findings>,
 }
 
 /// The moment at which paused consumers resumed, and the counts until then.
@@ -53,25 +54,25 @@ struct Resumed {
 
 /// What the phases add to the record.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct Findings {
     pub(super) backlog: Option<Backlog>,
-    built: Option<Built>,
-    /// By phase: how many consumers had no partition at its end, and how many there were.
-    unassigned: Vec<Option<(usize, usize)>>,
+    built: Option<BacklogBuilt>,
+    /// By phase, as counted at its end.
+    unassigned: Vec<Option<assignment::Unassigned>>,
 }
 
 /// The end of the phase that built a backlog.
 #[derive(Clone, Copy)]
-struct Built {
+struct BacklogBuilt {
     phase: usize,
     /// The messages that were received by then, over all groups.
     received: u64,
 }
 
-impl Found {
+impl Findings {
     /// Corrects the size of the backlog in `trial` by the final counts, and adds to each phase how many consumers had
     /// no partition.
-    pub(super) fn describe(self, trial: &mut Trial, groups: u16) {
+    pub(super) fn add_to(self, trial: &mut Trial, groups: u16) {
         // The backlog was counted just after its phase, when the next one may have sent its first messages.
         if let Some(backlog) = &mut trial.backlog
             && let Some(built) = self.built
@@ -82,7 +83,8 @@ impl Found {
             backlog.messages = backlog.messages.min(owed.saturating_sub(built.received));
         }
         for (phase, counts) in trial.phases.iter_mut().zip(self.unassigned) {
-            phase.unassigned = counts.map(|(idle, all)| (idle as u64, all as u64));
+            phase.unassigned =
+                counts.map(|counts| (counts.without_partition as u64, counts.consumers as u64));
         }
     }
 }
@@ -103,7 +105,7 @@ impl Threads for QueuePhases<'_> {
     }
 
     /// Awaits the `load` of one phase, with the consumers running or paused as the profile says.
-    async fn during(
+    async fn run_phase(
         &self,
         order: &PhaseOrder,
         load: impl Future<Output = PhaseEnd>,
@@ -117,8 +119,8 @@ impl Threads for QueuePhases<'_> {
             self.note_phase_end(order, &end);
             end
         };
-        match self.spec.profile.phases[usize::from(order.index)].consumers {
-            Consumers::Running => self.consume(order, load).await,
+        match self.config.profile.phases[usize::from(order.index)].consumers {
+            Consumers::Running => self.run_with_consumers(order, load).await,
             Consumers::Paused | Consumers::Absent => self.build_backlog(order, load, emit).await,
         }
     }
@@ -130,26 +132,26 @@ impl Threads for QueuePhases<'_> {
 
 impl<'a> QueuePhases<'a> {
     pub(super) fn new(
-        pool: &'a WorkerPool,
+        pool: &'a ClientPool,
         topics: &'a [Arc<dyn Topic>],
         plan: &'a Plan,
-        spec: &'a TrialConfig,
+        config: &'a TrialConfig,
         stop: &'a CancellationToken,
     ) -> Self {
         Self {
             pool,
             topics,
             plan,
-            spec,
+            config,
             stop,
-            due: Cell::new(0),
+            due_so_far: Cell::new(0),
             resumed: Cell::new(None),
-            found: RefCell::default(),
+            findings: RefCell::default(),
         }
     }
 
-    pub(super) fn finish(self) -> Found {
-        self.found.into_inner()
+    pub(super) fn into_findings(self) -> Findings {
+        self.findings.into_inner()
     }
 
     /// Notes the end of a phase: updates how many messages were due so far, tells the jobs, and counts the consumers
@@ -158,38 +160,43 @@ impl<'a> QueuePhases<'a> {
         let due = match &self.plan.phases[usize::from(order.index)].schedule {
             // Count by the schedule: producers may still be sending this phase's last messages, or the first of the
             // next.
-            Some(schedule) if end.is_followed => self.due.get() + schedule.slots_within(schedule.span()),
+            Some(schedule) if end.has_next_begun => {
+                self.due_so_far.get() + schedule.slots_within(schedule.span())
+            }
             _ => self.pool.sent(),
         };
-        self.due.set(due);
+        self.due_so_far.set(due);
         if let Some(jobs) = &self.pool.signals.jobs {
             jobs.end_phase();
         }
-        self.found.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.spec));
+        self.findings.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.config));
     }
 
     /// Awaits the `load` of a phase in which consumers receive. If they were paused before, it resumes them and times
     /// how they drain the backlog.
-    async fn consume(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
-        let resumed =
-            Resumed { at: clock::now(), due_before: self.due.get(), received_before: self.pool.received() };
+    async fn run_with_consumers(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
+        let resumed = Resumed {
+            at: clock::now(),
+            due_before: self.due_so_far.get(),
+            received_before: self.pool.received(),
+        };
         let was_paused = self.pool.signals.paused.send_replace(false);
         if was_paused {
             self.resumed.set(Some(resumed));
         }
         let mut load = pin!(load);
-        let mut parity = pin!(self.time_parity(order));
+        let mut timing = pin!(self.time_backlog_drain(order));
         tokio::select! {
             biased;
             end = &mut load => {
                 // If a phase follows at once, it goes on timing the drain. Otherwise wait here for the drain to end.
-                if !end.is_followed {
-                    let _ = timeout(self.spec.profile.drain_deadline.0, parity).await;
+                if !end.has_next_begun {
+                    let _ = timeout(self.config.profile.drain_deadline.0, timing).await;
                     self.resumed.set(None);
                 }
                 end
             }
-            () = &mut parity => load.await,
+            () = &mut timing => load.await,
         }
     }
 
@@ -198,16 +205,16 @@ impl<'a> QueuePhases<'a> {
     ///
     /// A distant server always has more messages on their way than a light live load explains. So the backlog also
     /// counts as drained at `NEARLY_DRAINED`, if it falls no further.
-    async fn time_parity(&self, order: &PhaseOrder) {
+    async fn time_backlog_drain(&self, order: &PhaseOrder) {
         let Some(resumed) = self.resumed.get() else { return };
         let phase = &self.plan.phases[usize::from(order.index)];
-        let live = self.live_messages(phase.mean_rate_per_s());
+        let live = self.usual_outstanding(phase.mean_rate_per_s());
         self.time_drain_to(live.max(NEARLY_DRAINED), resumed).await;
         // If the backlog does fall to the live load, that later time replaces the one just noted.
         if phase.schedule.is_some() && live < NEARLY_DRAINED {
             tokio::select! {
                 () = self.time_drain_to(live, resumed) => {}
-                () = self.until_backlog_is_level() => {}
+                () = self.until_backlog_stops_falling() => {}
             }
         }
         self.resumed.set(None);
@@ -216,9 +223,9 @@ impl<'a> QueuePhases<'a> {
     /// Returns how many messages may be outstanding without being a backlog: fifty milliseconds of the load, plus the
     /// jobs that consumers are working on.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate; saturates")]
-    fn live_messages(&self, live_per_s: f64) -> u64 {
+    fn usual_outstanding(&self, live_per_s: f64) -> u64 {
         let work =
-            self.spec.profile.consumer.as_ref().map_or(Duration::ZERO, |consumer| consumer.work.mean());
+            self.config.profile.consumer.as_ref().map_or(Duration::ZERO, |consumer| consumer.work.mean());
         (live_per_s * (0.05 + work.as_secs_f64())).ceil() as u64
     }
 
@@ -226,19 +233,20 @@ impl<'a> QueuePhases<'a> {
     /// drained.
     async fn time_drain_to(&self, level: u64, resumed: Resumed) {
         // Only messages that were due before the consumers resumed belong to the backlog.
-        let due = || resumed.due_before.min(self.due.get());
-        let drained = self.pool.wait_until_outstanding(level, due, resumed.received_before, self.stop).await;
-        let Some((messages, at)) = drained else { return };
-        if let Some(backlog) = &mut self.found.borrow_mut().backlog {
+        let due = || resumed.due_before.min(self.due_so_far.get());
+        let drained =
+            self.pool.until_outstanding_falls_to(level, due, resumed.received_before, self.stop).await;
+        let Some(BacklogDrained { received, at }) = drained else { return };
+        if let Some(backlog) = &mut self.findings.borrow_mut().backlog {
             backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed.at));
             #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
-            let drained = messages as f64;
+            let drained = received as f64;
             backlog.drain_per_s = drained / backlog.time_to_parity_s.max(1e-9);
         }
     }
 
     /// Returns when the backlog has not fallen for a second.
-    async fn until_backlog_is_level(&self) {
+    async fn until_backlog_stops_falling(&self) {
         loop {
             let before = self.pool.largest_backlog();
             sleep(Duration::from_secs(1)).await;
@@ -256,7 +264,7 @@ impl<'a> QueuePhases<'a> {
         load: impl Future<Output = PhaseEnd>,
         emit: &dyn Fn(Event),
     ) -> PhaseEnd {
-        let profile = &self.spec.profile;
+        let profile = &self.config.profile;
         let phase = &profile.phases[usize::from(order.index)];
         self.pool.signals.paused.send_replace(true);
         let is_full = Cell::new(false);
@@ -264,7 +272,7 @@ impl<'a> QueuePhases<'a> {
         let watch = async {
             tokio::join!(
                 self.watch_for_full_queue(order, &is_full),
-                self.look_at_prefetch(order, &prefetched)
+                self.query_prefetched(order, &prefetched)
             );
             std::future::pending().await
         };
@@ -285,10 +293,10 @@ impl<'a> QueuePhases<'a> {
             emit(Event::Warning { text });
         }
         let messages = self.pool.outstanding();
-        let build_s = clock::seconds(end.mark.sent_by.saturating_sub(order.start));
-        let mut found = self.found.borrow_mut();
-        found.backlog = Some(Backlog { messages, build_s, ..Backlog::default() });
-        found.built = Some(Built { phase: order.index.into(), received: self.pool.received() });
+        let build_s = clock::seconds(end.mark.sending_ended.saturating_sub(order.start));
+        let mut findings = self.findings.borrow_mut();
+        findings.backlog = Some(Backlog { messages, build_s, ..Backlog::default() });
+        findings.built = Some(BacklogBuilt { phase: order.index.into(), received: self.pool.received() });
         if let Some(text) = self.prefetch_warning(order, messages, prefetched.get()) {
             emit(Event::Warning { text });
         }
@@ -305,7 +313,7 @@ impl<'a> QueuePhases<'a> {
             sleep(STUCK).await;
             let progress = self.pool.progress_of_waiting_producers();
             is_full.set(progress.is_some() && progress == progress_before);
-            if is_full.get() && clock::now() >= order.end.min(order.halt.triggered_at()) {
+            if is_full.get() && clock::now() >= order.latest_end.min(order.halt.triggered_at()) {
                 self.pool.signals.paused.send_replace(false);
                 return;
             }
@@ -316,13 +324,13 @@ impl<'a> QueuePhases<'a> {
     /// Asks the server shortly before the phase ends how many messages the paused consumers hold.
     ///
     /// A paused consumer's client goes on fetching. That part of a backlog drains from memory, not from the server.
-    async fn look_at_prefetch(&self, order: &PhaseOrder, prefetched: &Cell<Option<u64>>) {
+    async fn query_prefetched(&self, order: &PhaseOrder, prefetched: &Cell<Option<u64>>) {
         if !self.may_prefetch(order) {
             return;
         }
-        let ahead_ns = PREFETCH_LOOK_NS.min((order.planned_end - order.start) / 4);
-        let look_at = order.planned_end - ahead_ns;
-        sleep(Duration::from_nanos(look_at.saturating_sub(clock::now()))).await;
+        let ahead_ns = PREFETCH_QUERY_AHEAD_NS.min((order.planned_end - order.start) / 4);
+        let query_at = order.planned_end - ahead_ns;
+        sleep(Duration::from_nanos(query_at.saturating_sub(clock::now()))).await;
         if let Ok(depth) = drain::depth(self.topics).await {
             prefetched.set(depth.unacknowledged);
         }
@@ -330,14 +338,14 @@ impl<'a> QueuePhases<'a> {
 
     /// Whether consumers stay subscribed to a server while they receive nothing.
     fn may_prefetch(&self, order: &PhaseOrder) -> bool {
-        self.spec.profile.phases[usize::from(order.index)].consumers == Consumers::Paused
-            && !self.spec.embedded
+        self.config.profile.phases[usize::from(order.index)].consumers == Consumers::Paused
+            && !self.config.embedded
     }
 
     /// Returns a warning if the paused consumers may hold a notable part of the backlog, and `None` otherwise.
     /// `messages` is the backlog over all groups. `prefetched` is how many the server says they hold, if it tells.
     fn prefetch_warning(&self, order: &PhaseOrder, messages: u64, prefetched: Option<u64>) -> Option<String> {
-        let profile = &self.spec.profile;
+        let profile = &self.config.profile;
         let workload = &profile.workload;
         let backlog = messages / u64::from(workload.groups);
         let prefetch =

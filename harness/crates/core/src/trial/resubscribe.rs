@@ -19,7 +19,7 @@ use crate::profile::Profile;
 #[derive(Clone)]
 pub(super) struct Resubscriber {
     /// Each fault of a server may end a subscription once. A further end has another cause.
-    left: usize,
+    allowances_left: usize,
     /// Shared by all consumers, and reported with the client's own errors.
     errors: Arc<Mutex<ClientErrors>>,
     last_received: Arc<AtomicU64>,
@@ -31,19 +31,19 @@ impl Resubscriber {
         errors: &Arc<Mutex<ClientErrors>>,
         last_received: &Arc<AtomicU64>,
     ) -> Self {
-        let left = profile.faults.iter().filter(|fault| !fault.hits_client()).count();
-        Self { left, errors: Arc::clone(errors), last_received: Arc::clone(last_received) }
+        let allowances_left = profile.faults.iter().filter(|fault| !fault.hits_client()).count();
+        Self { allowances_left, errors: Arc::clone(errors), last_received: Arc::clone(last_received) }
     }
 
     /// Records the `error` that ended a subscription, and returns whether the consumer may subscribe again. Each
     /// planned fault of a server allows that once, and this call uses one such allowance up.
-    pub(super) fn forgives(&mut self, error: &dyn std::fmt::Display) -> bool {
+    pub(super) fn use_allowance(&mut self, error: &dyn std::fmt::Display) -> bool {
         let mut errors = self.errors.lock();
         errors.note(error);
-        if self.left == 0 {
+        if self.allowances_left == 0 {
             return false;
         }
-        self.left -= 1;
+        self.allowances_left -= 1;
         errors.note_consumer_restart();
         true
     }

@@ -91,7 +91,7 @@ impl Records {
         self.ledger.lock().receive(message.producer, 0, message.sequence, || false);
         self.recorder.lock().receive(message.phase.into(), message.due, now);
         if let Some(route) = &self.route {
-            route.serve(None, message.due, now);
+            route.note_success(None, message.due, now);
         }
         self.last_received.store(now, Ordering::Relaxed);
         Progress::add(&self.received.done, 1);
@@ -108,7 +108,7 @@ impl Records {
         passed.sort_by_key(|one| (one.latest, one.likely));
         for Passed { message, earliest, latest, likely } in passed {
             let phase = usize::from(message.phase);
-            self.recorder.lock().take(phase, message.due, likely);
+            self.recorder.lock().begin_job(phase, message.due, likely);
             self.seen.earliest[phase].saturating_record(earliest.saturating_sub(message.due).max(1));
             self.finish(message, latest);
         }

@@ -323,8 +323,8 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
             marks: vec![assemble::PhaseMark {
                 start,
                 planned_end: end,
-                sent_by: end,
-                received_while: 0,
+                sending_ended: end,
+                received_while_sending: 0,
                 own_cpu_s: 0.0,
                 saturated_thread: None,
                 has_hidden_threads: false,
@@ -335,8 +335,8 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
             window_ns: 500_000_000,
             drain_deadline_passed: false,
             partial: false,
-            before: parts::OwnUsage::default(),
-            after: parts::OwnUsage::default(),
+            usage_before: parts::OwnUsage::default(),
+            usage_after: parts::OwnUsage::default(),
         };
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(Null::default().promise(), 0);
         parts::assemble(collected, &plan, &spec, 0, &judge, &mut |_| {}).unwrap().trial

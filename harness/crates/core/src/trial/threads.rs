@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::client_pool::POLL_INTERVAL;
 use super::phase::{ReplyReceiver, ReplySender};
-use super::workers::POLL_INTERVAL;
-use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
+use super::{STEP_TIMEOUT, Topic, TrialConfig, TrialError};
 use crate::runtime;
 
 /// Up to so many producers have a thread each, however few cores the machine has. So have as many consumers.
@@ -27,10 +27,10 @@ const CONNECTING_MAX: usize = 64;
 const CLOSING_TIME: Duration = Duration::from_secs(1);
 
 /// Returns how many threads to start for this number of `clients`, which are either all producers or all consumers.
-pub(super) fn count(clients: usize, topic: &dyn Topic, trial: &TrialConfig) -> usize {
+pub(super) fn needed_for(clients: usize, topic: &dyn Topic, config: &TrialConfig) -> usize {
     // A user's code may block its thread, which must not hold up other clients.
-    let has_users_code = trial.user_code.handler.is_some()
-        || trial.user_code.messages.is_some()
+    let has_users_code = config.user_code.handler.is_some()
+        || config.user_code.messages.is_some()
         || crate::description::custom::find(topic.backend()).is_some();
     if has_users_code || !topic.receivers().share_threads() {
         return clients;
@@ -46,35 +46,35 @@ type Start<T> = Box<dyn FnOnce(ReplySender) -> LocalBoxFuture<'static, Result<T,
 pub(super) struct Client<T> {
     start: Start<T>,
     /// Brings the channel on which it reports that it has connected.
-    turn: oneshot::Receiver<ReplySender>,
+    permit: oneshot::Receiver<ReplySender>,
 }
 
 /// Lets a client connect. If it is dropped, the client never does.
-pub(super) struct Turn(oneshot::Sender<ReplySender>);
+pub(super) struct ConnectPermit(oneshot::Sender<ReplySender>);
 
-impl Turn {
+impl ConnectPermit {
     /// Lets the client connect. Returns the channel on which it reports the result.
     fn give(self) -> ReplyReceiver {
-        let (answer, answered) = oneshot::channel();
-        // Without its thread, the answer is dropped.
-        let _ = self.0.send(answer);
-        answered
+        let (reply_sender, reply) = oneshot::channel();
+        // Without its thread, the sender of the reply is dropped.
+        let _ = self.0.send(reply_sender);
+        reply
     }
 }
 
 impl<T> Client<T> {
-    /// Creates a client that will call `run`, and the `Turn` that lets it begin. `run` gets the channel on which to
+    /// Creates a client that will call `run`, and the `ConnectPermit` that lets it begin. `run` gets the channel on which to
     /// report that it has connected.
     pub(super) fn new<F: Future<Output = Result<T, TrialError>> + 'static>(
         run: impl FnOnce(ReplySender) -> F + Send + 'static,
-    ) -> (Self, Turn) {
-        let (give, turn) = oneshot::channel();
-        (Self { start: Box::new(|ready| Box::pin(run(ready))), turn }, Turn(give))
+    ) -> (Self, ConnectPermit) {
+        let (give, permit) = oneshot::channel();
+        (Self { start: Box::new(|ready| Box::pin(run(ready))), permit }, ConnectPermit(give))
     }
 
-    /// Waits for the client's turn, runs it to its end, and returns its result. Returns `None` if its turn never comes.
+    /// Waits for the client's permit, runs it to its end, and returns its result. Returns `None` if its permit never comes.
     async fn run(self) -> Result<Option<T>, TrialError> {
-        let Ok(ready) = self.turn.await else { return Ok(None) };
+        let Ok(ready) = self.permit.await else { return Ok(None) };
         (self.start)(ready).await.map(Some)
     }
 }
@@ -100,7 +100,7 @@ impl<T: Send + 'static> ClientThread<T> {
     /// them to end. Fails if a client failed, or if the thread hangs or has panicked.
     pub(super) async fn join(self) -> Result<Vec<T>, TrialError> {
         let name = self.handle.thread().name().unwrap_or("unnamed").to_owned();
-        let waited = SETTLE_DEADLINE + CLOSING_TIME * self.clients.saturating_sub(1).min(60);
+        let waited = STEP_TIMEOUT + CLOSING_TIME * self.clients.saturating_sub(1).min(60);
         let deadline = Instant::now() + waited;
         // Poll, because joining a thread blocks and has no timeout.
         while !self.handle.is_finished() {
@@ -115,7 +115,7 @@ impl<T: Send + 'static> ClientThread<T> {
     }
 }
 
-/// Runs the clients of the thread `name` until all have ended. Returns the results of those that got their turn, or the
+/// Runs the clients of the thread `name` until all have ended. Returns the results of those that got their permit, or the
 /// first error.
 fn run_clients<T: 'static>(
     runtime: &Runtime,
@@ -142,39 +142,39 @@ fn run_clients<T: 'static>(
     })
 }
 
-/// Merges the turns of all threads into one list: the first turn of each thread, then the second of each, and so on.
-pub(super) fn in_rotation(by_thread: Vec<Vec<Turn>>) -> Vec<Turn> {
-    let mut turns = Vec::from_iter(by_thread.into_iter().flat_map(|own| own.into_iter().enumerate()));
-    turns.sort_by_key(|(place, _)| *place);
-    turns.into_iter().map(|(_, turn)| turn).collect()
+/// Merges the permits of all threads into one list: the first permit of each thread, then the second of each, and so on.
+pub(super) fn interleave(by_thread: Vec<Vec<ConnectPermit>>) -> Vec<ConnectPermit> {
+    let mut permits = Vec::from_iter(by_thread.into_iter().flat_map(|own| own.into_iter().enumerate()));
+    permits.sort_by_key(|(place, _)| *place);
+    permits.into_iter().map(|(_, permit)| permit).collect()
 }
 
 /// Has the clients of some threads connect.
 pub(super) struct Connecting<'a> {
-    pub(super) turns: Vec<Turn>,
+    pub(super) permits: Vec<ConnectPermit>,
     pub(super) threads: usize,
     /// What an error says could not be done.
     pub(super) what: &'a str,
     /// How long it may take until the next client has connected.
-    pub(super) patience: Duration,
+    pub(super) time_limit: Duration,
     pub(super) stop: &'a CancellationToken,
 }
 
 impl Connecting<'_> {
-    /// Gives the clients their turns, a limited number at a time, and calls `on_connected` for each that connects.
-    /// Fails as soon as a client fails, or if none connects within `patience`.
+    /// Gives the clients their permits, a limited number at a time, and calls `on_connected` for each that connects.
+    /// Fails as soon as a client fails, or if none connects within `time_limit`.
     pub(super) async fn run(self, mut on_connected: impl FnMut()) -> Result<(), TrialError> {
-        let Self { turns, threads, what, patience, stop } = self;
+        let Self { permits, threads, what, time_limit, stop } = self;
         // A stop signal interrupts this only if clients share threads. Fewer clients connect too quickly to need that.
-        let share_threads = turns.len() > threads;
+        let share_threads = permits.len() > threads;
         let mut connecting =
-            stream::iter(turns).map(Turn::give).buffer_unordered(threads.max(CONNECTING_MAX));
+            stream::iter(permits).map(ConnectPermit::give).buffer_unordered(threads.max(CONNECTING_MAX));
         loop {
-            match timeout(patience, connecting.next()).await {
+            match timeout(time_limit, connecting.next()).await {
                 Ok(Some(Ok(connected))) => connected?,
                 Ok(Some(Err(_))) => return Err(TrialError::Panicked("client".to_owned())),
                 Ok(None) => break,
-                Err(_) => return Err(TrialError::NotReady { what: what.to_owned(), waited: patience }),
+                Err(_) => return Err(TrialError::NotReady { what: what.to_owned(), waited: time_limit }),
             }
             if share_threads && stop.is_cancelled() {
                 return Err(interrupted().into());

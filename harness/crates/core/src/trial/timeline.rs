@@ -22,32 +22,33 @@ const BATCH_FACTOR: u64 = 4;
 const USUAL_MESSAGES_MIN: u64 = 20;
 
 /// Builds a timeline for each phase that was begun. A closed phase, and one that sends nothing, gets `None`.
-pub(super) fn of_phases(
+pub(super) fn build_for_phases(
     collected: &Collected,
     plan: &Plan,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     groups: u16,
 ) -> Vec<Option<Timeline>> {
-    let grid = Grid::for_profile(&spec.profile);
-    let cuts = cut_phases(collected, plan, spec, &grid);
+    let grid = Grid::for_profile(&config.profile);
+    let sliced_phases = slice_phases(collected, plan, config, &grid);
     let producers: Vec<_> = collected.producers.iter().flat_map(|thread| &thread.ack.windows.waits).collect();
     let consumers: Vec<_> =
         collected.consumers.iter().flat_map(|thread| &thread.recorder.windows.waits).collect();
     let workers: Vec<_> =
         collected.consumers.iter().flat_map(|thread| &thread.recorder.windows.taken).collect();
-    let mut responses = tracks(&producers, &cuts, &grid, 1, Until::Answered);
-    let mut deliveries = tracks(&consumers, &cuts, &grid, groups.into(), Until::Consumed);
-    let mut taken = tracks(&workers, &cuts, &grid, groups.into(), Until::Consumed);
+    // A message is acknowledged once, and received once by each group.
+    let mut responses = build_tracks(&producers, &sliced_phases, &grid, 1, Until::Answered);
+    let mut deliveries = build_tracks(&consumers, &sliced_phases, &grid, groups.into(), Until::Consumed);
+    let mut taken = build_tracks(&workers, &sliced_phases, &grid, groups.into(), Until::Consumed);
 
     let mut timelines = Vec::new();
-    for (index, cut) in cuts.iter().enumerate() {
-        let timeline = match (cut, responses[index].take()) {
-            (Some(cut), Some(responses)) if !producers.is_empty() => Some(Timeline {
-                slices: cut.slices(),
+    for (index, sliced) in sliced_phases.iter().enumerate() {
+        let timeline = match (sliced, responses[index].take()) {
+            (Some(sliced), Some(responses)) if !producers.is_empty() => Some(Timeline {
+                slices: sliced.slices(),
                 responses,
                 deliveries: if groups > 0 { deliveries[index].take() } else { None },
                 taken: if workers.is_empty() { None } else { taken[index].take() },
-                is_unread: spec.profile.phases[index].consumers != Consumers::Running,
+                is_unread: config.profile.phases[index].consumers != Consumers::Running,
             }),
             _ => None,
         };
@@ -57,37 +58,37 @@ pub(super) fn of_phases(
 }
 
 /// Cuts each phase that was begun into slices; `None` for a closed one, and for one that sends nothing.
-fn cut_phases<'p>(
+fn slice_phases<'p>(
     collected: &Collected,
     plan: &'p Plan,
-    spec: &TrialConfig,
+    config: &TrialConfig,
     grid: &Grid,
-) -> Vec<Option<Cut<'p>>> {
-    let mut cuts = Vec::new();
+) -> Vec<Option<SlicedPhase<'p>>> {
+    let mut sliced_phases = Vec::new();
     for (index, (mark, phase)) in collected.marks.iter().zip(&plan.phases).enumerate() {
         let start = mark.start.saturating_sub(collected.origin);
         let end = mark.planned_end.saturating_sub(collected.origin);
-        let sends = !spec.profile.phases[index].only_consumes();
-        cuts.push(match (grid.slicing(index), &phase.schedule) {
-            (Some(slicing), Some(schedule)) if sends => Cut::new(start..end, slicing, schedule),
+        let sends = !config.profile.phases[index].only_consumes();
+        sliced_phases.push(match (grid.slicing(index), &phase.schedule) {
+            (Some(slicing), Some(schedule)) if sends => SlicedPhase::new(start..end, slicing, schedule),
             _ => None,
         });
     }
-    cuts
+    sliced_phases
 }
 
 /// An open phase in slices. Times are since the trial's start.
 ///
 /// A slice is a bin of the threads. What is left of a bin at either end of the phase joins its neighbour if it is less
 /// than half. So every shard has the same number of slices, wherever its phase begins.
-struct Cut<'p> {
+struct SlicedPhase<'p> {
     start: Nanos,
     ends: Vec<Nanos>,
     first_bin: u64,
     schedule: &'p Schedule,
 }
 
-impl<'p> Cut<'p> {
+impl<'p> SlicedPhase<'p> {
     /// Cuts the `time` of a phase into slices. Returns `None` if the phase was stopped before it began.
     fn new(time: Range<Nanos>, slicing: Slicing, schedule: &'p Schedule) -> Option<Self> {
         if time.is_empty() {
@@ -107,7 +108,7 @@ impl<'p> Cut<'p> {
     }
 
     /// Yields the start and end of each slice.
-    fn times(&self) -> impl Iterator<Item = Range<Nanos>> {
+    fn slice_times(&self) -> impl Iterator<Item = Range<Nanos>> {
         let starts = std::iter::once(&self.start).chain(&self.ends);
         starts.zip(&self.ends).map(|(start, end)| *start..*end)
     }
@@ -123,13 +124,13 @@ impl<'p> Cut<'p> {
 
     /// Returns the slices for the record: when each ends within the phase, and how many messages were due in it.
     fn slices(&self) -> Vec<Slice> {
-        self.times()
+        self.slice_times()
             .map(|time| Slice { end_s: seconds(time.end - self.start), due: self.due_within(&time) })
             .collect()
     }
 
     /// Merges the bins that all threads recorded for `phase` into one bin for each slice.
-    fn bins(&self, threads: &[&WaitRecorder], phase: usize) -> Vec<Bin> {
+    fn merge_bins(&self, threads: &[&WaitRecorder], phase: usize) -> Vec<Bin> {
         let mut slices = vec![Bin::new(0); self.ends.len()];
         for bin in threads.iter().flat_map(|thread| thread.phases[phase].ring.iter().flatten()) {
             // Bins before the first slice or after the last one join that slice.
@@ -141,13 +142,13 @@ impl<'p> Cut<'p> {
 }
 
 /// How many messages of all phases were done by each moment.
-struct Done {
+struct DoneOverTime {
     tick_ns: Nanos,
     /// The number of each tick with messages, and how many were done by its end.
     by_tick: Vec<(u64, u64)>,
 }
 
-impl Done {
+impl DoneOverTime {
     /// Merges the threads' counts of each tick, and turns them into running totals.
     fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
         let mut by_tick: Vec<(u64, u64)> = threads.iter().flat_map(|thread| &thread.ticks).copied().collect();
@@ -161,11 +162,11 @@ impl Done {
     }
 
     /// Returns how many messages were done by the time `at`. Those of a tick count as spread evenly over it.
-    fn by(&self, at: Nanos) -> u64 {
+    fn total_by(&self, at: Nanos) -> u64 {
         let tick = at / self.tick_ns;
         let before = self.before_tick(tick);
         let in_tick = self.before_tick(tick + 1) - before;
-        before + share(in_tick, at % self.tick_ns, self.tick_ns)
+        before + proportion(in_tick, at % self.tick_ns, self.tick_ns)
     }
 
     fn before_tick(&self, tick: u64) -> u64 {
@@ -174,21 +175,21 @@ impl Done {
     }
 
     fn within(&self, time: &Range<Nanos>) -> u64 {
-        self.by(time.end) - self.by(time.start)
+        self.total_by(time.end) - self.total_by(time.start)
     }
 }
 
 /// How many requests were waiting at each moment, of those that later timed out.
-struct WaitingInVain {
+struct AwaitingTimeout {
     tick_ns: Nanos,
     /// The number of each tick in which that changed, and how many waited at its end.
     by_tick: Vec<(u64, i64)>,
 }
 
-impl WaitingInVain {
+impl AwaitingTimeout {
     /// Merges the threads' changes in each tick, and turns them into running totals.
     fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
-        let mut by_tick = Vec::from_iter(threads.iter().flat_map(|thread| thread.waiting_in_vain.clone()));
+        let mut by_tick = Vec::from_iter(threads.iter().flat_map(|thread| thread.awaiting_timeout.clone()));
         by_tick.sort_unstable();
         let mut waiting = 0;
         for (_, change) in &mut by_tick {
@@ -207,44 +208,45 @@ impl WaitingInVain {
 
 /// `count` times `part / whole`, rounded.
 #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
-fn share(count: u64, part: u64, whole: u64) -> u64 {
+fn proportion(count: u64, part: u64, whole: u64) -> u64 {
     (count as f64 * part as f64 / whole.max(1) as f64).round() as u64
 }
 
 /// Builds one track for each phase from what these `threads` recorded, or `None` for a phase without slices. `copies`
 /// is how often each message is recorded, which is once for each consumer group. `until` says what ends a message's
 /// wait.
-fn tracks(
+fn build_tracks(
     threads: &[&WaitRecorder],
-    cuts: &[Option<Cut<'_>>],
+    sliced_phases: &[Option<SlicedPhase<'_>>],
     grid: &Grid,
     copies: u64,
     until: Until,
 ) -> Vec<Option<Track>> {
-    let done = Done::from_threads(threads, grid.tick_ns);
-    let in_vain = WaitingInVain::from_threads(threads, grid.tick_ns);
+    let done = DoneOverTime::from_threads(threads, grid.tick_ns);
+    let awaiting_timeout = AwaitingTimeout::from_threads(threads, grid.tick_ns);
     let mut bins: Vec<Vec<Bin>> = Vec::new();
-    for (phase, cut) in cuts.iter().enumerate() {
-        bins.push(match cut {
-            Some(cut) => cut.bins(threads, phase),
+    for (phase, sliced) in sliced_phases.iter().enumerate() {
+        bins.push(match sliced {
+            Some(sliced) => sliced.merge_bins(threads, phase),
             None => Vec::new(),
         });
     }
     let usual_wait_us = usual_wait_us(&bins, until);
     // No message is done sooner than the shortest wait, so a phase's `done` is counted that much later.
-    let filled = bins.iter().flatten().filter(|bin| bin.count > 0);
-    let shortest_ns = filled.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
+    let filled_bins = bins.iter().flatten().filter(|bin| bin.count > 0);
+    let shortest_ns = filled_bins.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
 
     let mut all = Vec::new();
     let mut due_earlier: u64 = 0;
-    for (phase, (cut, bins)) in cuts.iter().zip(&bins).enumerate() {
-        all.push(cut.as_ref().map(|cut| Track {
+    for (phase, (sliced, bins)) in sliced_phases.iter().zip(&bins).enumerate() {
+        all.push(sliced.as_ref().map(|sliced| Track {
             copies,
             usual_wait_us,
             // The backlog at the start: earlier messages that are not yet done, plus requests that will time out.
-            inherited: due_earlier.saturating_sub(done.by(cut.start)) + in_vain.at(cut.start),
-            done: done.within(&(cut.start + shortest_ns..cut.end() + shortest_ns)),
-            slices: waits(cut, bins, &done, &in_vain, due_earlier),
+            inherited: due_earlier.saturating_sub(done.total_by(sliced.start))
+                + awaiting_timeout.at(sliced.start),
+            done: done.within(&(sliced.start + shortest_ns..sliced.end() + shortest_ns)),
+            slices: waits_by_slice(sliced, bins, &done, &awaiting_timeout, due_earlier),
         }));
         due_earlier += threads.iter().map(|thread| thread.phases[phase].done).sum::<u64>();
     }
@@ -253,15 +255,15 @@ fn tracks(
 
 /// Tells how many messages were due and not done at each moment of one slice.
 struct SliceBacklog<'a> {
-    cut: &'a Cut<'a>,
+    sliced: &'a SlicedPhase<'a>,
     time: &'a Range<Nanos>,
     /// The messages of the slice that the threads recorded, and those that the plan has.
     count: u64,
     planned: u64,
     /// The messages of all earlier slices and phases.
     due_earlier: u64,
-    done: &'a Done,
-    in_vain: &'a WaitingInVain,
+    done: &'a DoneOverTime,
+    awaiting_timeout: &'a AwaitingTimeout,
 }
 
 impl SliceBacklog<'_> {
@@ -271,30 +273,31 @@ impl SliceBacklog<'_> {
         let due_in_slice = if at == self.time.end {
             self.count
         } else {
-            share(self.count, self.cut.due_within(&(self.time.start..at)), self.planned)
+            proportion(self.count, self.sliced.due_within(&(self.time.start..at)), self.planned)
         };
-        (self.due_earlier + due_in_slice).saturating_sub(self.done.by(at)) + self.in_vain.at(at)
+        (self.due_earlier + due_in_slice).saturating_sub(self.done.total_by(at))
+            + self.awaiting_timeout.at(at)
     }
 }
 
 /// Computes the waits and the backlog of each slice of one phase. `due_earlier` counts the messages of earlier phases.
-fn waits(
-    cut: &Cut<'_>,
+fn waits_by_slice(
+    sliced: &SlicedPhase<'_>,
     bins: &[Bin],
-    done: &Done,
-    in_vain: &WaitingInVain,
+    done: &DoneOverTime,
+    awaiting_timeout: &AwaitingTimeout,
     mut due_earlier: u64,
 ) -> Vec<Waits> {
     let mut all = Vec::new();
-    for (time, bin) in cut.times().zip(bins) {
+    for (time, bin) in sliced.slice_times().zip(bins) {
         let backlog = SliceBacklog {
-            cut,
+            sliced,
             time: &time,
             count: bin.count,
-            planned: cut.due_within(&time),
+            planned: sliced.due_within(&time),
             due_earlier,
             done,
-            in_vain,
+            awaiting_timeout,
         };
         // The peak of the backlog is sought at both ends of the slice, and at every tick between them.
         let ticks = (time.start.div_ceil(done.tick_ns)..time.end.div_ceil(done.tick_ns))
@@ -310,7 +313,7 @@ fn waits(
             done: done.within(&time),
             backlog: backlog.at(time.end),
             peak,
-            peak_s: seconds(peak_at - cut.start),
+            peak_s: seconds(peak_at - sliced.start),
         });
         due_earlier += bin.count;
     }
@@ -362,17 +365,20 @@ mod tests {
         // The server stops for good after 2 s.
         for due in (0..400).map(|number| number * 10 * MS) {
             if due < 2_000 * MS {
-                recorder.respond(0, due, due + MS);
+                recorder.record_response_time(0, due, due + MS);
             } else {
                 recorder.time_out(0, due, due + 1_500 * MS);
             }
         }
         let plan = plan(&spec);
         let grid = Grid::for_profile(&spec.profile);
-        let cut =
-            Cut::new(0..4_000 * MS, grid.slicing(0).unwrap(), plan.phases[0].schedule.as_ref().unwrap());
+        let sliced = SlicedPhase::new(
+            0..4_000 * MS,
+            grid.slicing(0).unwrap(),
+            plan.phases[0].schedule.as_ref().unwrap(),
+        );
         let threads = Vec::from_iter(&recorder.windows.waits);
-        let slices = tracks(&threads, &[cut], &grid, 1, Until::Answered).remove(0).unwrap().slices;
+        let slices = build_tracks(&threads, &[sliced], &grid, 1, Until::Answered).remove(0).unwrap().slices;
         let by_half_second = Vec::from_iter(slices.iter().skip(1).step_by(2).map(|waits| waits.backlog));
         assert_eq!(by_half_second, [0, 0, 0, 0, 50, 100, 150, 150]);
     }

@@ -200,10 +200,10 @@ impl<Q: Queue> Topic for Erased<Q> {
     }
 
     fn produce(&self, task: ProducerTask) -> Pending<'_, Produced, TrialError> {
-        Box::pin(producer::work(&*self.queue, task))
+        Box::pin(producer::run(&*self.queue, task))
     }
 
     fn consume(&self, task: ConsumerTask) -> Pending<'_, Consumed, TrialError> {
-        Box::pin(consumer::work(&*self.queue, task))
+        Box::pin(consumer::run(&*self.queue, task))
     }
 }

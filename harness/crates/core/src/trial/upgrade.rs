@@ -105,9 +105,9 @@ mod tests {
     fn the_p95_of_a_period_weighs_each_window_by_its_messages() {
         let mut windows = Windows::new(WindowClock::new(100));
         for _ in 0..99 {
-            windows.count(50, 1_000_000);
+            windows.record(50, 1_000_000);
         }
-        windows.count(150, 900_000_000);
+        windows.record(150, 900_000_000);
         let mut series = WindowSeries::new();
         windows.merge_into(&mut series);
         let found = latency(&series, &[0..2, 1..2, 2..9]);

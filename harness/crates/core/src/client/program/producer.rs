@@ -246,7 +246,7 @@ impl Task {
         self.is_ending |= matches!(order, Order::Remove | Order::End);
         match order {
             Order::Send(message, token) => {
-                let Received::Whole(job) = Envelope::open(&message.payload, self.trial.trial_id) else {
+                let Received::Intact(job) = Envelope::open(&message.payload, self.trial.trial_id) else {
                     unreachable!("the trial has sealed this message");
                 };
                 let work = first_work(&self.trial.profile, self.trial.seed, &job);

@@ -81,7 +81,7 @@ impl JobId {
     pub(crate) fn open(&self, trial_id: u64) -> Result<Option<(Envelope, u32)>, String> {
         let [.., a, b, c, d] = self.0;
         match Envelope::open(&self.0, trial_id) {
-            Received::Whole(envelope) => Ok(Some((envelope, u32::from_le_bytes([a, b, c, d])))),
+            Received::Intact(envelope) => Ok(Some((envelope, u32::from_le_bytes([a, b, c, d])))),
             Received::Stray => Ok(None),
             Received::Corrupted => Err("wrote an `id` that is not that of a `send`".to_owned()),
         }

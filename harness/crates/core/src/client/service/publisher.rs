@@ -94,7 +94,7 @@ impl ServicePublisher {
 
 impl Publisher for ServicePublisher {
     async fn publish(&self, planned: Message, token: Token) -> Result<Submitted, PublishError> {
-        let Received::Whole(Envelope { producer, sequence, phase, due, .. }) =
+        let Received::Intact(Envelope { producer, sequence, phase, due, .. }) =
             Envelope::open(&planned.payload, self.trial_id)
         else {
             return Err(PublishError::Invalid { backend: NAME, reason: "it has no envelope".to_owned() });

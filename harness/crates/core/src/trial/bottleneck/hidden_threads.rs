@@ -25,9 +25,9 @@ pub(crate) struct HiddenThreads {
 impl HiddenThreads {
     /// Takes the first snapshot. Returns `None` if no thread is hidden, or if the queue is embedded: the hidden threads
     /// then do the work of the system under test.
-    pub(crate) fn in_trial(spec: &TrialConfig) -> Option<Self> {
+    pub(crate) fn in_trial(config: &TrialConfig) -> Option<Self> {
         // The portable implementation in `queuebench_os` does not list the threads that a client library starts.
-        let hides_some = !spec.embedded && (IS_PORTABLE || cpu::threads().is_none());
+        let hides_some = !config.embedded && (IS_PORTABLE || cpu::threads().is_none());
         if hides_some { Some(Self::now()) } else { None }
     }
 

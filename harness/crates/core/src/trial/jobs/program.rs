@@ -56,7 +56,7 @@ enum State {
 struct Supervisor<'a> {
     program: &'a Program,
     jobs: &'a Jobs,
-    trial: &'a TrialConfig,
+    config: &'a TrialConfig,
     spec: ConsumerSpec,
     finished: &'a Progress,
     ready: Option<ReplySender>,
@@ -70,11 +70,11 @@ struct Supervisor<'a> {
 /// Runs one consumer as a process of the user's program, until the trial stops its consumers. A failure of the program
 /// is reported to [`Program::failure`], and not returned.
 pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: ConsumerTask) -> Consumed {
-    let ConsumerTask { trial, spec, received, ready } = task;
+    let ConsumerTask { config, spec, received, ready } = task;
     let mut supervisor = Supervisor {
         program,
         jobs,
-        trial: &trial,
+        config: &config,
         spec,
         finished: &received,
         ready: Some(ready),
@@ -109,7 +109,7 @@ impl Supervisor<'_> {
         let stop = self.spec.stop.clone();
         stop.run_until_cancelled(self.until_joined()).await;
         let has_server = self.program.launcher.config.server().is_some();
-        let faults = if has_server { self.trial.profile.faults.as_slice() } else { &[] };
+        let faults = if has_server { self.config.profile.faults.as_slice() } else { &[] };
         let mut restarts = Restarts::new(faults);
         // After an exit that a fault caused: how much longer that fault lasts. The next process gets that much more
         // time to become ready.
@@ -174,7 +174,7 @@ impl Supervisor<'_> {
     fn are_all_mute(&self) -> bool {
         self.program.activity.lock().changed == 0
             && self.program.client_errors().count() == 0
-            && self.trial.profile.faults.iter().all(|fault| fault.hits_client())
+            && self.config.profile.faults.iter().all(|fault| fault.hits_client())
             && !self.program.failure.stop.is_cancelled()
     }
 
@@ -184,7 +184,7 @@ impl Supervisor<'_> {
         if let Some(time) = self.jobs.members[usize::from(self.spec.index)].joins {
             self.release_load();
             self.jobs.plan_clock.until(time).await;
-        } else if self.spec.absent {
+        } else if self.spec.starts_absent {
             self.release_load();
             let _ = self.spec.paused.wait_for(|paused| !paused).await;
         }
@@ -299,9 +299,9 @@ impl Supervisor<'_> {
     /// Decodes a job's id into its envelope and the CRC of the body that was sent. Returns `None` if the job is not one
     /// that this trial sends to this consumer.
     fn open(&self, id: &JobId) -> Result<Option<(Envelope, u32)>, String> {
-        let Some((job, crc)) = id.open(self.trial.trial_id)? else { return Ok(None) };
-        let is_planned =
-            self.spec.ledger.lock().expects(&job) && usize::from(job.phase) < self.trial.profile.phases.len();
+        let Some((job, crc)) = id.open(self.config.trial_id)? else { return Ok(None) };
+        let is_planned = self.spec.ledger.lock().expects(&job)
+            && usize::from(job.phase) < self.config.profile.phases.len();
         Ok(if is_planned { Some((job, crc)) } else { None })
     }
 
@@ -309,7 +309,7 @@ impl Supervisor<'_> {
     /// `at_us` is the worker's own time, if it gave one. An error says what the worker did wrong.
     fn start(&mut self, connection: usize, id: &JobId, crc: u32, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, sent_crc)) = self.open(id)? else {
-            self.spec.ledger.lock().stray_one();
+            self.spec.ledger.lock().count_stray();
             return Ok(());
         };
         if self.in_work.len() >= IN_WORK_MAX {
@@ -329,16 +329,16 @@ impl Supervisor<'_> {
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
         if is_first {
             // The job leaves the backlog.
-            self.spec.recorder.lock().take(message.phase.into(), message.due, began);
+            self.spec.recorder.lock().begin_job(message.phase.into(), message.due, began);
             if let Some(route) = &self.spec.route {
                 // For finding outages, the server is not charged with the time in which this worker was busy.
-                route.serve(None, message.due.max(self.busy_until).min(began), began);
+                route.note_success(None, message.due.max(self.busy_until).min(began), began);
             }
         }
         let work = clock::nanos(work);
         let is_altered = crc != sent_crc;
         if is_altered {
-            self.spec.ledger.lock().corrupted_one();
+            self.spec.ledger.lock().count_corrupted();
             self.spec.ledger.lock().trail.note(&message, Unusual::Altered, began, None);
         }
         // The drain gives up when nothing arrives for a while, so the work counts as activity until its planned end.
@@ -391,7 +391,7 @@ impl Supervisor<'_> {
         }
         let is_first = self.count(&attempt, at);
         self.end(&attempt, at, AttemptEnd::Done);
-        if is_first && self.trial.profile.phases[usize::from(message.phase)].measured {
+        if is_first && self.config.profile.phases[usize::from(message.phase)].measured {
             let waited = Duration::from_nanos(attempt.began - message.due);
             let figures = &mut self.program.activity.lock().figures;
             figures.late += u64::from(waited > ProgramFigures::LATE);
@@ -480,11 +480,11 @@ impl Supervisor<'_> {
         let is_first = tally.end(attempt, at, at) == Ending::Done;
         if is_first {
             self.spec.record_done(message, at);
-            self.spec.ledger.lock().finish(message);
+            self.spec.ledger.lock().enter_as_received(message);
             self.program.history.lock().retire(message);
             Progress::add(&self.finished.done, 1);
         } else {
-            self.spec.ledger.lock().duplicate(message);
+            self.spec.ledger.lock().count_duplicate(message);
         }
         is_first
     }

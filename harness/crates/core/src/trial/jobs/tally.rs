@@ -93,11 +93,11 @@ impl PhaseTally {
         settings: &Consumer,
         consumers: usize,
         group_size: usize,
-        trial: &TrialConfig,
+        config: &TrialConfig,
         is_measured: bool,
     ) -> Self {
         // A shard does not see when the others finish a key's messages.
-        let counts_order = trial.profile.workload.has_keys() && trial.shard.of == 1;
+        let counts_order = config.profile.workload.has_keys() && config.shard.of == 1;
         let can_hold_back = group_size > 1 && settings.prefetch() > settings.concurrency;
         Self {
             figures: ConsumerFigures {
@@ -180,15 +180,15 @@ impl Tally {
         group_size: usize,
         delivery_limit: Option<Limit>,
         plan: &Plan,
-        trial: &TrialConfig,
+        config: &TrialConfig,
     ) -> Self {
-        let workload = &trial.profile.workload;
+        let workload = &config.profile.workload;
         let consumers = group_size * usize::from(workload.topics) * usize::from(workload.groups);
-        let phases = trial
+        let phases = config
             .profile
             .phases
             .iter()
-            .map(|phase| PhaseTally::new(settings, consumers, group_size, trial, phase.measured));
+            .map(|phase| PhaseTally::new(settings, consumers, group_size, config, phase.measured));
         let mut periods = Vec::new();
         if let Some(first) = settings.events.first() {
             periods.push(Period::new("at first".to_owned(), Duration::ZERO..first.at.0));
@@ -197,12 +197,12 @@ impl Tally {
             periods.push(Period::new(event.to_string(), time));
         }
         Self {
-            plan_clock: PlanClock::new(&trial.profile),
+            plan_clock: PlanClock::new(&config.profile),
             phases: phases.collect(),
-            shards: trial.shard.of,
+            shards: config.shard.of,
             idle: (0..consumers / group_size.max(1)).map(|_| IdleTime::default()).collect(),
             settings: settings.clone(),
-            seed: trial.seed,
+            seed: config.seed,
             is_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),
             streams: HashMap::new(),
             periods,

@@ -49,7 +49,7 @@ type InWork = (Attempt, Nanos, Box<dyn Job>);
 struct Workers<'a> {
     jobs: &'a Jobs,
     member: &'a Member,
-    trial: &'a TrialConfig,
+    config: &'a TrialConfig,
     spec: ConsumerSpec,
     /// Among the consumers of all topics and groups.
     number: usize,
@@ -84,16 +84,16 @@ pub(in crate::trial) async fn run(
     jobs: &Jobs,
     task: ConsumerTask,
 ) -> Result<Consumed, TrialError> {
-    let ConsumerTask { trial, spec, received, ready } = task;
-    let failed = spec.failed.clone();
+    let ConsumerTask { config, spec, received, ready } = task;
+    let failed = spec.failed_consumers.clone();
     let stop = spec.stop.clone();
     let index = usize::from(spec.index);
-    let group_number = usize::from(spec.topic * trial.profile.workload.groups + spec.group);
+    let group_number = usize::from(spec.topic * config.profile.workload.groups + spec.group);
     let number = group_number * jobs.members.len() + index;
     let mut workers = Workers {
         jobs,
         member: &jobs.members[index],
-        trial: &trial,
+        config: &config,
         spec,
         number,
         finished: &received,
@@ -144,7 +144,7 @@ impl<'a> Workers<'a> {
     /// Returns the options to subscribe to this consumer's group, with the large prefetch of a consumer that does no
     /// work.
     fn default_options(&self) -> SubscribeOptions {
-        subscription(self.trial.trial_id, self.trial.first_topic + self.spec.topic, self.spec.group)
+        subscription(self.config.trial_id, self.config.first_topic + self.spec.topic, self.spec.group)
     }
 
     /// Returns the options to subscribe to this consumer's group, with the prefetch of the profile.
@@ -163,7 +163,7 @@ impl<'a> Workers<'a> {
         if let Some(time) = self.member.joins {
             let _ = ready.send(Ok(()));
             self.jobs.plan_clock.until(time).await;
-        } else if self.spec.absent {
+        } else if self.spec.starts_absent {
             // The group must exist already, so that the server keeps the messages until the consumer comes.
             let declared = topic.declare_group(&options.group).await;
             let _ = ready.send(declared.map_err(Into::into));
@@ -176,7 +176,7 @@ impl<'a> Workers<'a> {
             });
             return subscribed;
         }
-        if self.trial.profile.has_faults() {
+        if self.config.profile.has_faults() {
             // A fault may have taken the server away meanwhile.
             self.spec.resubscriber.subscribe(|| topic.subscribe(options.clone())).await
         } else {
@@ -251,7 +251,7 @@ impl<'a> Workers<'a> {
                         Err(SubscribeError::Closed) => return Ok(()),
                         // The consumer may subscribe again. That runs beside the jobs in work, so they are finished
                         // even if the queue is gone.
-                        Err(error) if self.spec.resubscriber.forgives(&error) => {
+                        Err(error) if self.spec.resubscriber.use_allowance(&error) => {
                             idle_source = None;
                             subscribing = self.subscribe_again(topic).fuse();
                         }
@@ -402,26 +402,26 @@ impl<'a> Workers<'a> {
     /// Records the first delivery of a job: it leaves the backlog, and shows that its topic or partition is being
     /// served. For finding outages, the server is not charged with the time in which the job waited for a busy worker.
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
-        self.spec.recorder.lock().take(message.phase.into(), message.due, now);
+        self.spec.recorder.lock().begin_job(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
         let busy_until = match self.busy_until {
             // With faults, a wait behind another partition's job may hide an outage of this partition, so only a job of
             // the same partition excuses it. Without faults, any job does.
-            Some((until, of_job)) if of_job == partition || !self.trial.profile.has_faults() => until,
+            Some((until, of_job)) if of_job == partition || !self.config.profile.has_faults() => until,
             _ => 0,
         };
-        route.serve(partition, message.due.max(busy_until), now);
+        route.note_success(partition, message.due.max(busy_until), now);
     }
 
     /// Returns the envelope of a delivery, if it is an intact message of this trial. Otherwise counts the delivery in
     /// the ledger as corrupted or stray, and returns `None`.
     fn open(&self, job: &dyn Job) -> Option<Envelope> {
         let mut ledger = self.spec.ledger.lock();
-        let profile = &self.trial.profile;
+        let profile = &self.config.profile;
         let stamped = profile.workload.stamp.find(job.message());
         let payload = stamped.head();
-        match stamped.open(self.trial.trial_id) {
-            Received::Whole(message)
+        match stamped.open(self.config.trial_id) {
+            Received::Intact(message)
                 if ledger.expects(&message) && usize::from(message.phase) < profile.phases.len() =>
             {
                 // A fault can make a log put another message at the same position. Only then is it worth the memory to
@@ -429,19 +429,19 @@ impl<'a> Workers<'a> {
                 if profile.has_faults()
                     && let Some(position) = job.position()
                 {
-                    ledger.read_at(position, &message, job.redelivered());
+                    ledger.note_log_position(position, &message, job.redelivered());
                 }
                 return Some(message);
             }
             Received::Corrupted => {
-                ledger.corrupted_one();
-                ledger.trail.note_altered(payload, self.trial.trial_id, clock::now(), job.position());
+                ledger.count_corrupted();
+                ledger.trail.note_altered(payload, self.config.trial_id, clock::now(), job.position());
             }
             // Counted apart from other strays, because it shows that this shard was started twice.
-            Received::Stray if Envelope::is_of_same_plan(payload, self.trial.trial_id) => {
-                ledger.stray_of_same_plan()
+            Received::Stray if Envelope::is_of_same_plan(payload, self.config.trial_id) => {
+                ledger.count_stray_of_same_plan()
             }
-            Received::Whole(_) | Received::Stray => ledger.stray_one(),
+            Received::Intact(_) | Received::Stray => ledger.count_stray(),
         }
         None
     }
@@ -449,10 +449,10 @@ impl<'a> Workers<'a> {
     /// Starts a call of the user's handler for an attempt. `end_handling` gets its result.
     fn begin_handling(&mut self, handler: &'a Handler, attempt: Attempt, job: Box<dyn Job>) {
         let origin =
-            self.trial.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
+            self.config.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
         let call = handler.call(handler::Job {
             origin: origin.unwrap_or_default(),
-            body: self.trial.profile.workload.stamp.body(job.message()),
+            body: self.config.profile.workload.stamp.body(job.message()),
             key: self.jobs.keys.get(attempt.message.key as usize).cloned().unwrap_or_default(),
             attempt: self.jobs.tally.lock().number_of(&attempt),
         });
@@ -510,7 +510,7 @@ impl<'a> Workers<'a> {
         let jobs = self.jobs;
         let spec = &self.spec;
         if matches!(ending, Ending::Duplicate | Ending::DeadLetterAgain) {
-            spec.ledger.lock().duplicate(&message);
+            spec.ledger.lock().count_duplicate(&message);
         }
         let unusual = match ending {
             Ending::Done | Ending::Cleared => None,
@@ -528,7 +528,7 @@ impl<'a> Workers<'a> {
                 } else {
                     spec.recorder.lock().receive_uncounted(message.phase.into(), message.due, now);
                 }
-                spec.ledger.lock().finish(&message);
+                spec.ledger.lock().enter_as_received(&message);
                 Progress::add(&self.finished.done, 1);
                 job.ack()
             }

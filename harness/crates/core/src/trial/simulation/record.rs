@@ -92,8 +92,8 @@ impl Load {
         let mark = |phase: &super::case::Phase| PhaseMark {
             start: nanos(phase.time.start),
             planned_end: nanos(phase.time.end),
-            sent_by: nanos(phase.time.end),
-            received_while: 0,
+            sending_ended: nanos(phase.time.end),
+            received_while_sending: 0,
             own_cpu_s: 0.0,
             saturated_thread: None,
             has_hidden_threads: false,
@@ -108,8 +108,8 @@ impl Load {
             window_ns: self.config.profile.window_ns(),
             drain_deadline_passed: false,
             partial: false,
-            before: OwnUsage::default(),
-            after: OwnUsage::default(),
+            usage_before: OwnUsage::default(),
+            usage_after: OwnUsage::default(),
         };
         let promise = Ledger::promise_to(false, Null::default().promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
@@ -183,24 +183,26 @@ impl<'c> Threads<'c> {
                 producer.ledgers[0].1.attempt();
                 producer.send.send(message.phase, due, now);
                 producer.send.blocked[message.phase] += u64::from(message.was_blocked);
-                publishing.iter().for_each(|route| route.ask(due));
+                publishing.iter().for_each(|route| route.note_request(due));
             }
             (Step::Answer, Some(_)) => {
                 producer.ledgers[0].1.acknowledge(sequence);
                 producer.ack.acknowledge(message.phase, due, nanos(message.sent), now);
-                publishing.iter().for_each(|route| route.serve(partition, due, now));
+                publishing.iter().for_each(|route| route.note_success(partition, due, now));
             }
             (_, None) => {
                 producer.ledgers[0].1.reject(sequence);
-                producer.ack.reject_due(message.phase, due, now);
-                publishing.iter().for_each(|route| route.fail(partition, due, now));
+                producer.ack.reject_with_due_time(message.phase, due, now);
+                publishing.iter().for_each(|route| route.note_failure(partition, due, now));
             }
             (Step::Take, Some(served)) if case.subject == Subject::Jobs => {
-                consumer.recorder.take(message.phase, due, now);
+                consumer.recorder.begin_job(message.phase, due, now);
                 let asked = due.max(nanos(served.worker_free));
-                delivering.iter().for_each(|route| route.serve(partition, asked, now));
+                delivering.iter().for_each(|route| route.note_success(partition, asked, now));
             }
-            (Step::Take, Some(_)) => delivering.iter().for_each(|route| route.serve(partition, due, now)),
+            (Step::Take, Some(_)) => {
+                delivering.iter().for_each(|route| route.note_success(partition, due, now))
+            }
             (Step::Finish, Some(_)) => {
                 consumer.ledgers[0].receive(0, 0, sequence, || false);
                 consumer.recorder.receive(message.phase, due, now);

@@ -107,8 +107,8 @@ fn run(case: &Case, messages: &[Message]) -> Run {
             producer.send.send(0, due, due);
             producer.ledgers[0].1.acknowledge(sequence);
             producer.ack.acknowledge(0, due, due, due + 500_000);
-            publishing.ask(due);
-            publishing.serve(None, due, due + 500_000);
+            publishing.note_request(due);
+            publishing.note_success(None, due, due + 500_000);
             let sent = Sent { producer: 0, sequence, phase: 0, due };
             under_way.send(sent);
             under_way.settle(
@@ -137,8 +137,8 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let mark = PhaseMark {
         start: 0,
         planned_end: end,
-        sent_by: end,
-        received_while: 0,
+        sending_ended: end,
+        received_while_sending: 0,
         own_cpu_s: 0.0,
         saturated_thread: None,
         has_hidden_threads: false,
@@ -152,8 +152,8 @@ fn run(case: &Case, messages: &[Message]) -> Run {
         window_ns: trial_config.profile.window_ns(),
         drain_deadline_passed: has_given_up,
         partial: false,
-        before: OwnUsage::default(),
-        after: OwnUsage::default(),
+        usage_before: OwnUsage::default(),
+        usage_after: OwnUsage::default(),
     };
     let promise = Ledger::promise_to(false, Null::default().promise());
     let promise =

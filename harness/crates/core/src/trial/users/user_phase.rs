@@ -22,9 +22,9 @@ use parking_lot::Mutex;
 use queuebench_queue::{Outcome, Publisher, Queue, UnknownReason};
 
 use super::super::TrialError;
+use super::super::outcomes::OutcomeTracker;
 use super::super::phase::PhaseOrder;
 use super::super::sender::{ScheduledSend, Sender};
-use super::super::settlement::Settlement;
 use crate::client::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 use crate::clock;
 use crate::plan::{Bodies, mix};
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct PhaseState<P> {
     /// Taken back when the phase is over; a user that comes later sends nothing.
     sender: Mutex<Option<Sender<P>>>,
-    settlement: Arc<Settlement>,
+    tracker: Arc<OutcomeTracker>,
     gateway: GatewayAccess,
     phase: u16,
 }
@@ -60,10 +60,10 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
         0 => 0,
         _ => profile.phases[index - 1].in_flight(),
     };
-    // There are never more users than this, so none waits for an in-flight slot.
-    sender.settlement.in_flight.set_bound(before.max(order.in_flight));
+    // There are never more users than this, so none waits for a place in the table of messages in flight.
+    sender.tracker.in_flight.set_bound(before.max(order.in_flight));
     let state = Arc::new(PhaseState {
-        settlement: Arc::clone(&sender.settlement),
+        tracker: Arc::clone(&sender.tracker),
         sender: Mutex::new(Some(sender)),
         gateway,
         phase: order.index,
@@ -152,15 +152,15 @@ fn attack<P: Publisher>(
 impl<P: Publisher> PhaseState<P> {
     /// Sends one record as `user` and records its outcome.
     async fn send(&self, user: &mut GooseUser, bodies: &Bodies) -> TransactionResult {
-        let place = self.settlement.in_flight.take().await;
+        let place = self.tracker.in_flight.take().await;
         // The slot selects the body, so that it varies by user and by request.
         let slot = u64::try_from(user.get_iterations()).unwrap_or(0) + user.weighted_users_index as u64;
-        let due = ScheduledSend { phase: self.phase, slot, at: None, place };
+        let next = ScheduledSend { phase: self.phase, slot, due: None, place };
         let prepared =
-            self.sender.lock().as_mut().map(|sender| sender.prepare(&due, bodies.shared_body(slot)));
+            self.sender.lock().as_mut().map(|sender| sender.prepare(&next, bodies.shared_body(slot)));
         let Some((message, sent)) = prepared else {
             // The phase is over, and has taken the sender back.
-            self.settlement.in_flight.free(place);
+            self.tracker.in_flight.free(place);
             return Ok(());
         };
         let request = user
@@ -172,7 +172,7 @@ impl<P: Publisher> PhaseState<P> {
             Ok(answered) => answered,
             Err(error) => {
                 let outcome = Outcome::Unknown(UnknownReason::Disconnected);
-                self.settlement.complete_at(place, outcome, clock::now());
+                self.tracker.complete_at(place, outcome, clock::now());
                 return Err(error);
             }
         };
@@ -191,7 +191,7 @@ impl<P: Publisher> PhaseState<P> {
         };
         let took = Duration::from_micros(answered.request.response_time_micros());
         let at = sent.sent + clock::nanos(took);
-        self.settlement.complete_at(place, outcome, at);
+        self.tracker.complete_at(place, outcome, at);
         if outcome == Outcome::Acknowledged {
             return Ok(());
         }
@@ -202,7 +202,7 @@ impl<P: Publisher> PhaseState<P> {
     /// Returns our own counts of this phase's requests. One with an unknown outcome counts as failed, as it does for
     /// goose.
     fn counts(&self) -> Counts {
-        let records = self.settlement.outcomes.records.lock();
+        let records = self.tracker.outcomes.records.lock();
         let phase = usize::from(self.phase);
         Counts {
             accepted: records.recorder.response[phase].len(),

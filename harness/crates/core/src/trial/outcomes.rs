@@ -1,6 +1,6 @@
 //! Records the outcome of each message of a producer, on whichever thread learns of it.
 //!
-//! An outcome is an acknowledgement, a refusal, or unknown. A *slot* is a message's entry in the table of messages in
+//! An outcome is an acknowledgement, a refusal, or unknown. A *place* is a message's entry in the table of messages in
 //! flight, and the client reports it back as a token. A *ledger* lists one producer's outcomes, for the verdict on
 //! delivery.
 
@@ -15,13 +15,13 @@ use crate::ledger::ProducerLedger;
 use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, RouteRecorder, Windows};
 
-/// The acknowledging side of one producer.
+/// Matches the outcomes that one producer's client reports with its messages in flight, and records them.
 #[derive(Debug)]
-pub(super) struct Settlement {
+pub(super) struct OutcomeTracker {
     pub(super) in_flight: InFlight,
     pub(super) outcomes: Arc<Outcomes>,
-    /// Its place among the producers of its thread.
-    seat: usize,
+    /// Which of the ledgers in `outcomes` belongs to this producer.
+    ledger_index: usize,
     /// Present in a trial that records gaps.
     pub(super) route: Option<RouteRecorder>,
 }
@@ -47,18 +47,18 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Enters an acknowledged message into the ledger of the producer at `seat`, and records its latencies.
+    /// Enters an acknowledged message into the ledger of the producer at `ledger_index`, and records its latencies.
     #[inline]
-    fn acknowledge(&mut self, seat: usize, message: Sent, now: Nanos) {
+    fn acknowledge(&mut self, ledger_index: usize, message: Sent, now: Nanos) {
         let phase = usize::from(message.phase);
-        let ledger = &mut self.ledgers[seat];
+        let ledger = &mut self.ledgers[ledger_index];
         ledger.acknowledge(message.sequence);
         ledger.trail.acknowledgements.note(message.sequence, now);
         ledger.latencies.note(message.phase, message.due, now);
-        // In a closed phase the service time equals the response time, so only the latter is recorded. `finish` copies
+        // In a closed phase the service time equals the response time, so only the latter is recorded. `take_recorded` copies
         // it.
         if self.is_closed[phase] {
-            self.recorder.respond(phase, message.due, now);
+            self.recorder.record_response_time(phase, message.due, now);
         } else {
             self.recorder.acknowledge(phase, message.due, message.sent, now);
         }
@@ -72,7 +72,7 @@ impl Outcomes {
     }
 
     /// Takes all that was recorded. Late outcomes may still arrive, and go to empty records.
-    pub(super) fn finish(&self) -> (AckRecorder, Vec<ProducerLedger>) {
+    pub(super) fn take_recorded(&self) -> (AckRecorder, Vec<ProducerLedger>) {
         let Records { recorder, ledgers, is_closed } = &mut *self.records.lock();
         let empty = AckRecorder::new(is_closed.len(), Windows::new(recorder.windows.clock().clone()));
         let mut recorder = std::mem::replace(recorder, empty);
@@ -87,24 +87,24 @@ impl Outcomes {
     }
 }
 
-impl Settlement {
+impl OutcomeTracker {
     pub(super) fn new(
         capacity: u32,
         outcomes: Arc<Outcomes>,
-        seat: usize,
+        ledger_index: usize,
         route: Option<RouteRecorder>,
     ) -> Self {
-        Self { in_flight: InFlight::new(capacity), outcomes, seat, route }
+        Self { in_flight: InFlight::new(capacity), outcomes, ledger_index, route }
     }
 
-    /// Records the outcome, at `now`, of the message in slot `place`, and frees the slot.
+    /// Records the outcome, at `now`, of the message at `place`, and frees the place.
     pub(super) fn complete_at(&self, place: u32, outcome: Outcome, now: Nanos) {
-        self.settle(self.in_flight.read(place), outcome, now);
+        self.record_keeping_place(self.in_flight.read(place), outcome, now);
         self.in_flight.free(place);
     }
 
-    /// Records the outcome of a message at `now`. Its slot stays taken.
-    pub(super) fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
+    /// Records the outcome of a message at `now`. Its place stays taken.
+    pub(super) fn record_keeping_place(&self, message: Sent, outcome: Outcome, now: Nanos) {
         self.record(&mut self.outcomes.records.lock(), message, outcome, None, now);
     }
 
@@ -121,19 +121,19 @@ impl Settlement {
         // A trial that looks for gaps in service notes when each partition succeeded or failed.
         if let Some(route) = &self.route {
             match outcome {
-                Outcome::Acknowledged => route.serve(partition, message.due, now),
-                Outcome::Rejected(_) | Outcome::Unknown(_) => route.fail(partition, message.due, now),
+                Outcome::Acknowledged => route.note_success(partition, message.due, now),
+                Outcome::Rejected(_) | Outcome::Unknown(_) => route.note_failure(partition, message.due, now),
             }
         }
         let phase = usize::from(message.phase);
         match outcome {
             Outcome::Acknowledged => {
-                records.acknowledge(self.seat, message, now);
+                records.acknowledge(self.ledger_index, message, now);
                 Progress::add(&self.outcomes.progress.done, 1);
             }
             Outcome::Rejected(reason) => {
-                records.ledgers[self.seat].reject_for(message.sequence, reason);
-                records.recorder.reject_due(phase, message.due, now);
+                records.ledgers[self.ledger_index].reject_for(message.sequence, reason);
+                records.recorder.reject_with_due_time(phase, message.due, now);
                 Progress::add(&self.outcomes.progress.failed, 1);
             }
             // The ledger needs no entry: a message that was neither acknowledged nor refused counts as unknown.
@@ -141,52 +141,52 @@ impl Settlement {
                 if reason == UnknownReason::TimedOut {
                     records.recorder.time_out(phase, message.due, now);
                 }
-                records.recorder.leave_unknown(phase, 1);
+                records.recorder.count_unknown(phase, 1);
                 Progress::add(&self.outcomes.progress.unknown, 1);
             }
         }
     }
 
-    /// Records a batch of messages that the queue acknowledged within the call to publish, and empties `known`. Each
+    /// Records a batch of messages that the queue acknowledged within the call to publish, and empties `acknowledged`. Each
     /// message comes with the time of its acknowledgement.
-    pub(super) fn settle_known(&self, known: &mut Vec<(Sent, Nanos)>) {
+    pub(super) fn record_acknowledged(&self, acknowledged: &mut Vec<(Sent, Nanos)>) {
         let mut records = self.outcomes.records.lock();
-        let count = known.len() as u64;
-        for (message, now) in known.drain(..) {
-            records.acknowledge(self.seat, message, now);
+        let count = acknowledged.len() as u64;
+        for (message, now) in acknowledged.drain(..) {
+            records.acknowledge(self.ledger_index, message, now);
         }
         Progress::add(&self.outcomes.progress.done, count);
     }
 }
 
-impl Completions for Settlement {
+impl Completions for OutcomeTracker {
     fn complete(&self, token: Token, outcome: Outcome) {
-        self.complete_at(slot_of(token), outcome, clock::now());
+        self.complete_at(place_of(token), outcome, clock::now());
     }
 
-    /// Records the outcome of one message together with its partition, and frees its slot.
+    /// Records the outcome of one message together with its partition, and frees its place.
     fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
         let now = clock::now();
-        let slot = slot_of(token);
-        let message = self.in_flight.read(slot);
+        let place = place_of(token);
+        let message = self.in_flight.read(place);
         self.record(&mut self.outcomes.records.lock(), message, outcome, partition, now);
-        self.in_flight.free(slot);
+        self.in_flight.free(place);
     }
 
-    /// Records outcomes that arrived together, and frees their slots. They share one reading of the clock and one lock.
+    /// Records outcomes that arrived together, and frees their places. They share one reading of the clock and one lock.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
         let now = clock::now();
         let mut records = self.outcomes.records.lock();
-        // Each outcome is recorded as the table takes its slot back, so the batch needs no buffer.
-        let slots = outcomes.map(|(token, outcome)| {
-            let slot = slot_of(token);
-            self.record(&mut records, self.in_flight.read(slot), outcome, None, now);
-            slot
+        // Each outcome is recorded as the table takes its place back, so the batch needs no buffer.
+        let places = outcomes.map(|(token, outcome)| {
+            let place = place_of(token);
+            self.record(&mut records, self.in_flight.read(place), outcome, None, now);
+            place
         });
-        self.in_flight.free_all(slots);
+        self.in_flight.free_all(places);
     }
 }
 
-fn slot_of(token: Token) -> u32 {
-    u32::try_from(token.0).expect("tokens are slots of our table")
+fn place_of(token: Token) -> u32 {
+    u32::try_from(token.0).expect("tokens are places of our table")
 }

@@ -8,23 +8,27 @@ use crate::counts::{Arrivals, Counters, PhaseCounters};
 
 /// One thread's link to the counters of its trial.
 #[derive(Debug)]
-pub(crate) struct Handover {
+pub(crate) struct LiveFeed {
     counters: Arc<Counters>,
     /// Picks the counters that this thread adds to.
     arrivals: fn(&PhaseCounters) -> &Arrivals,
     /// By phase: the messages of earlier windows, and those that are left out.
-    passed: Vec<u64>,
+    already_added: Vec<u64>,
 }
 
-impl Handover {
+impl LiveFeed {
     /// Creates a link that adds to each phase's counters of acknowledged messages.
     pub(crate) fn of_acknowledgements(counters: &Arc<Counters>) -> Self {
-        Self { counters: Arc::clone(counters), arrivals: |phase| &phase.acknowledged, passed: Vec::new() }
+        Self {
+            counters: Arc::clone(counters),
+            arrivals: |phase| &phase.acknowledged,
+            already_added: Vec::new(),
+        }
     }
 
     /// Creates a link that adds to each phase's counters of delivered messages.
     pub(crate) fn of_deliveries(counters: &Arc<Counters>) -> Self {
-        Self { counters: Arc::clone(counters), arrivals: |phase| &phase.delivered, passed: Vec::new() }
+        Self { counters: Arc::clone(counters), arrivals: |phase| &phase.delivered, already_added: Vec::new() }
     }
 
     pub(super) fn counters_of(&self, phase: usize) -> Option<&PhaseCounters> {
@@ -33,8 +37,8 @@ impl Handover {
 
     /// Keeps one message of `phase` in the current window out of the counters, by treating it as already added.
     pub(super) fn leave_out(&mut self, phase: usize) {
-        self.passed.resize(self.passed.len().max(phase + 1), 0);
-        self.passed[phase] += 1;
+        self.already_added.resize(self.already_added.len().max(phase + 1), 0);
+        self.already_added[phase] += 1;
     }
 
     /// Adds a finished window to the counters of each phase. The window has `length` messages, and `values` has each
@@ -44,10 +48,10 @@ impl Handover {
     /// A window does not know the phase of a latency. So a window with messages of two phases adds only their counts.
     /// Its latencies still reach the trial's final record.
     pub(super) fn add(&mut self, values: &[(u64, u64)], length: u64, waits: &WaitRecorder) {
-        self.passed.resize(waits.phases.len(), 0);
-        for (index, (phase, passed)) in waits.phases.iter().zip(&mut self.passed).enumerate() {
-            let count = phase.done - *passed;
-            *passed = phase.done;
+        self.already_added.resize(waits.phases.len(), 0);
+        for (index, (phase, already_added)) in waits.phases.iter().zip(&mut self.already_added).enumerate() {
+            let count = phase.done - *already_added;
+            *already_added = phase.done;
             if count == 0 {
                 continue;
             }
@@ -79,7 +83,7 @@ mod tests {
         let clock = WindowClock::for_profile(&profile, 0);
         let start = 1 << 40;
         clock.start(start);
-        let windows = Windows::new(clock).with_handover(Handover::of_deliveries(&counters));
+        let windows = Windows::new(clock).with_live_feed(LiveFeed::of_deliveries(&counters));
         let mut recorder = ReceiveRecorder::new(2, windows);
         let mut random = rand_pcg::Pcg64::seed_from_u64(1);
         // Ten windows of 1,000 messages. The fifth has both phases, and the eighth a message that is left out.

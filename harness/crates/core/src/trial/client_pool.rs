@@ -1,4 +1,6 @@
-//! Spawns, monitors and joins the threads of a trial.
+//! Spawns, monitors and joins the threads of a trial's *clients*: its producers and consumers.
+//!
+//! A message is *outstanding* from its acknowledgement until a consumer group has received it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,13 +12,13 @@ use tokio_util::sync::CancellationToken;
 use super::arrival::Arrival;
 use super::clocks::ShardClocks;
 use super::consumer::ConsumerResult;
-use super::consumer_threads::{ConsumerThread, Setup, Signals};
+use super::consumer_threads::{ConsumerSetup, ConsumerThread, Signals};
 use super::jobs::Jobs;
 use super::phase::{Halt, Orders};
 use super::preparation::Preparation;
 use super::producer::{ProducerResult, ProducerThread};
-use super::threads::{self, Connecting, Turn};
-use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
+use super::threads::{self, ConnectPermit, Connecting};
+use super::{STEP_TIMEOUT, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot, Step};
 use crate::ledger::SeqSet;
@@ -27,7 +29,7 @@ use crate::recorder::{Progress, WindowClock};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Threads and signals of a trial under way.
-pub(super) struct WorkerPool {
+pub(super) struct ClientPool {
     producers: Vec<ProducerThread>,
     consumers: Vec<ConsumerThread>,
     pub(super) signals: Signals,
@@ -35,6 +37,13 @@ pub(super) struct WorkerPool {
     pub(super) halt: Halt,
     groups: u16,
     has_faults: bool,
+}
+
+/// The end of the wait for a backlog to drain.
+pub(super) struct BacklogDrained {
+    /// The messages that consumers received during the drain.
+    pub(super) received: u64,
+    pub(super) at: Nanos,
 }
 
 /// Returns the highest of some threads' latencies in microseconds, or `None` while all are 0, which means not measured
@@ -45,47 +54,49 @@ fn highest_us<'a>(latencies_ns: impl Iterator<Item = &'a AtomicU64>) -> Option<f
     if highest_ns == 0 { None } else { Some(highest_ns as f64 / 1e3) }
 }
 
-/// Deals the producers of this shard to threads, and starts the threads. Returns them with a `Turn` for each producer,
-/// which connects only when the caller gives it that turn.
+/// Deals the producers of this shard to threads, and starts the threads. Returns them with a `ConnectPermit` for each producer,
+/// which connects only when the caller gives it that permit.
 fn start_producers(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
-    trial: &TrialConfig,
+    config: &TrialConfig,
     windows: &WindowClock,
-) -> Result<(Vec<ProducerThread>, Vec<Turn>), TrialError> {
-    let producers = trial.profile.workload.all_producers();
-    let thread_count = threads::count(producers.into(), &*topics[0], trial);
+) -> Result<(Vec<ProducerThread>, Vec<ConnectPermit>), TrialError> {
+    let producers = config.profile.workload.all_producers();
+    let thread_count = threads::needed_for(producers.into(), &*topics[0], config);
     let mut started = Vec::new();
-    let mut turns = Vec::new();
+    let mut permits = Vec::new();
     for first in 0..thread_count {
         let indices: Vec<u16> = (0..producers).skip(first).step_by(thread_count).collect();
-        let (thread, own_turns) = ProducerThread::start(&indices, topics, plan, trial, windows)?;
+        let (thread, own_permits) = ProducerThread::start(&indices, topics, plan, config, windows)?;
         started.push(thread);
-        turns.push(own_turns);
+        permits.push(own_permits);
     }
-    Ok((started, threads::in_rotation(turns)))
+    Ok((started, threads::interleave(permits)))
 }
 
-impl WorkerPool {
+impl ClientPool {
     /// Starts consumers, then producers, and waits until all are connected.
     pub(super) async fn spawn(
         topics: &[Arc<dyn Topic>],
         plan: &Arc<Plan>,
-        trial: &TrialConfig,
+        config: &TrialConfig,
         windows: &WindowClock,
         clocks: Option<&Arc<ShardClocks>>,
         stop: &CancellationToken,
         events: &mut dyn FnMut(Event),
     ) -> Result<Self, TrialError> {
-        let workload = &trial.profile.workload;
-        let signals = Signals::new(trial, Jobs::prepare(topics, plan, trial)?);
+        let workload = &config.profile.workload;
+        let signals = Signals::new(config, Jobs::prepare(topics, plan, config)?);
         // If a step below fails, dropping this guard stops the consumers that have started.
         let stop_on_error = signals.stop.clone().drop_guard();
-        let (consumers, turns) = Setup { topics, plan, trial, windows, clocks, signals: &signals }.start()?;
-        let clients = turns.len() + usize::from(workload.all_producers());
+        let (consumers, permits) =
+            ConsumerSetup { topics, plan, config, windows, clocks, signals: &signals }.start()?;
+        let clients = permits.len() + usize::from(workload.all_producers());
         let mut preparation = Preparation::new(Step::Connecting, clients);
-        let patience = SETTLE_DEADLINE + topics[0].receivers().start_up();
-        let subscribing = Connecting { turns, threads: consumers.len(), what: "subscribe", patience, stop };
+        let time_limit = STEP_TIMEOUT + topics[0].receivers().start_up();
+        let subscribing =
+            Connecting { permits, threads: consumers.len(), what: "subscribe", time_limit, stop };
         subscribing.run(|| preparation.advance(events)).await?;
         if let Some(jobs) = &signals.jobs
             && let Some(dead_letters) = topics.get(usize::from(workload.topics))
@@ -93,17 +104,17 @@ impl WorkerPool {
             jobs.connect(&**dead_letters).await?;
         }
 
-        let (producers, turns) = start_producers(topics, plan, trial, windows)?;
+        let (producers, permits) = start_producers(topics, plan, config, windows)?;
         let connecting = Connecting {
-            turns,
+            permits,
             threads: producers.len(),
             what: "connect its publishers",
-            patience: SETTLE_DEADLINE,
+            time_limit: STEP_TIMEOUT,
             stop,
         };
         connecting.run(|| preparation.advance(events)).await?;
         stop_on_error.disarm();
-        let has_faults = trial.profile.has_faults();
+        let has_faults = config.profile.has_faults();
         Ok(Self { producers, consumers, signals, halt: Halt::new(), groups: workload.groups, has_faults })
     }
 
@@ -142,7 +153,7 @@ impl WorkerPool {
     }
 
     pub(super) fn sent(&self) -> u64 {
-        self.sum(|thread| &thread.sending.progress.done)
+        self.sum(|thread| &thread.send_records.progress.done)
     }
 
     pub(super) fn acknowledged(&self) -> u64 {
@@ -158,7 +169,7 @@ impl WorkerPool {
     }
 
     /// How many messages have an outcome.
-    fn settled(&self) -> u64 {
+    fn with_outcome(&self) -> u64 {
         self.acknowledged() + self.unknown() + self.rejected()
     }
 
@@ -196,7 +207,7 @@ impl WorkerPool {
         let nothing = SeqSet::default();
         for thread in &self.producers {
             let records = thread.outcomes.records.lock();
-            for (&producer, ledger) in thread.members.iter().zip(&records.ledgers) {
+            for (&producer, ledger) in thread.producer_ids.iter().zip(&records.ledgers) {
                 for group in 0..self.groups {
                     let of_group = received.get(&(group, producer)).unwrap_or(&nothing);
                     if ledger.acknowledged().len_without(of_group) > 0 {
@@ -232,14 +243,14 @@ impl WorkerPool {
     }
 
     /// Whether every consumer has failed, so that no wait brings another message.
-    pub(super) fn has_no_reader(&self) -> bool {
-        let failed = self.signals.failed.count();
+    pub(super) fn have_all_consumers_failed(&self) -> bool {
+        let failed = self.signals.failed_consumers.count();
         failed > 0 && failed == self.consumers.iter().map(|thread| thread.ledgers.len()).sum::<usize>()
     }
 
     /// Waits until nothing is outstanding, or no consumer is left.
     pub(super) async fn until_received(&self) {
-        while self.outstanding() > 0 && !self.has_no_reader() {
+        while self.outstanding() > 0 && !self.have_all_consumers_failed() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -247,9 +258,9 @@ impl WorkerPool {
     /// Returns how many messages were sent and how many have an outcome, or `None` if no message awaits its outcome.
     /// The same answer twice means that the producers are stuck.
     pub(super) fn progress_of_waiting_producers(&self) -> Option<[u64; 2]> {
-        let settled = self.settled();
+        let with_outcome = self.with_outcome();
         let sent = self.sent();
-        if settled < sent { Some([sent, settled]) } else { None }
+        if with_outcome < sent { Some([sent, with_outcome]) } else { None }
     }
 
     /// Waits until at most `level` messages are outstanding in each group, or until `stop`.
@@ -257,33 +268,32 @@ impl WorkerPool {
     /// `due` returns how many messages had to be sent for the backlog. Those without an outcome count as outstanding
     /// too, since a server that is behind has yet to take them.
     ///
-    /// Returns how many messages were received beyond the earlier total `before`, and the time at which the wait ended.
-    /// Returns `None` if all consumers have failed.
-    pub(super) async fn wait_until_outstanding(
+    /// The drain began when consumers had received `received_before` messages. Returns `None` if all consumers have failed.
+    pub(super) async fn until_outstanding_falls_to(
         &self,
         level: u64,
         due: impl Fn() -> u64,
-        before: u64,
+        received_before: u64,
         stop: &CancellationToken,
-    ) -> Option<(u64, Nanos)> {
+    ) -> Option<BacklogDrained> {
         let begin = std::time::Instant::now();
         while self.without_outcome(due()) + self.largest_backlog() > level && !stop.is_cancelled() {
-            if self.has_no_reader() {
+            if self.have_all_consumers_failed() {
                 return None;
             }
-            let received = self.received() - before;
+            let received = self.received() - received_before;
             let left = self
                 .backlogs()
                 .map(|backlog| (self.without_outcome(due()) + backlog).saturating_sub(level))
                 .sum();
             tokio::time::sleep(pause_in_drain(begin.elapsed(), received, left)).await;
         }
-        Some((self.received() - before, clock::now()))
+        Some(BacklogDrained { received: self.received() - received_before, at: clock::now() })
     }
 
     /// How many of the first `due` messages have no outcome yet.
     fn without_outcome(&self, due: u64) -> u64 {
-        due.saturating_sub(self.settled())
+        due.saturating_sub(self.with_outcome())
     }
 
     /// Ends all threads and collects what they recorded.
