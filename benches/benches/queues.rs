@@ -61,7 +61,7 @@ impl Subject {
         let mut servers = Vec::new();
         for &server in kind.server_kinds() {
             servers.push(
-                start(server, StartOptions { external: None, ..StartOptions::from_env(server) }).await?,
+                start(server, StartOptions::from_env(server)).await?,
             );
         }
         let config = if kind == Backend::Composite {

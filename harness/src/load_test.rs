@@ -51,13 +51,13 @@ const BACKOFF: &str = "consumer.backoff";
 /// A load, the systems that get it, and what must pass.
 ///
 /// A method takes the same text as the flag of the same name in `queuebench compare queues`, and has the same default.
-/// A later call overrides an earlier one, so tests can share a base. Only operations, stores, faults, conditions and swept
-/// keys add up.
+/// A later call overrides an earlier one, so tests can share a base. Only operations, stores, servers, faults,
+/// conditions and swept keys add up.
 ///
 /// [`run`](Self::run) checks all values before it starts a server. The [front page](crate) has examples.
 ///
-/// Like the command, a test loads a server that runs already if a variable like `NATS_URL` names one. Some tests need
-/// processes of their own; `Harness::host` says which.
+/// A test starts its own servers, unless [`at`](Self::at) or its profile names one. Some tests need processes of their
+/// own; `Harness::host` says which.
 ///
 /// Counts are exact in any build, but use `cargo test --release` for latencies. Load tests take turns. Your other tests
 /// still run beside them, so give load tests a file of their own.
@@ -113,6 +113,15 @@ impl LoadTest {
             request.backends = names.map(str::parse).collect::<Result<_, _>>()?;
             Ok(())
         })
+    }
+
+    /// Loads a server that runs already, like `"redis=redis://staging:6379"`. A plain `"redis"` takes the address from
+    /// `REDIS_URL`, and the test fails if that is not set. Call it once for each such server.
+    ///
+    /// Others may use that server, so without a rate or a profile it gets 100 messages a second.
+    pub fn at(self, server: impl AsRef<str>) -> Self {
+        let server = server.as_ref().to_owned();
+        self.call("at", move |request| add_flag(request, "at", &server))
     }
 
     /// Loads an async function, in place of [`backends`](Self::backends). Several operations are compared.

@@ -49,7 +49,7 @@ use engine::journal::Journal;
 use engine::schedule::{Climbs, Rounds, Schedule, Searches};
 use engine::{AnyTestbed, Engine, Part, follow_up};
 use experiment::record::short_id;
-use experiment::{Experiment, Point, Task, folder_profile, programs, remote_servers, secrets};
+use experiment::{Experiment, Point, Task, folder_profile, programs, secrets};
 use testbed::Testbed;
 use testbed::benchmark::RunOutput;
 use testbed::servers::log_names::LogNames;
@@ -82,14 +82,6 @@ pub(crate) async fn run_experiment(
     }
     for line in programs::of_servers(&experiment) {
         ui.say(&line);
-    }
-    let Experiment { subjects, profile, .. } = &experiment;
-    let of_environment = experiment.sources.named_by_environment(subjects);
-    // The last point of a sweep usually has its heaviest load.
-    let heaviest = experiment.points.last().map_or(profile, |point| &point.profile);
-    // Warn of load on servers that are not on this machine. On a terminal, the user has a moment to cancel.
-    if !remote_servers::announce(&of_environment, heaviest, stop).await {
-        return Ok(None);
     }
     // A placement names the machines that generate the load. Without one, everything runs here.
     let Some(mut placement) = experiment.placement.take() else {

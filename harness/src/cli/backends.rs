@@ -24,8 +24,8 @@ pub(super) mod missing;
 #[derive(Debug, Args)]
 pub(super) struct Backends {
     /// Ask a running server, like `redis=host:6379`, for its version, durability, limits and rights, and say whether a
-    /// run would refuse it. Sends no load; may be given more than once
-    #[arg(long, value_name = "SERVER=ADDRESS")]
+    /// run would refuse it. `redis` alone means the address in `REDIS_URL`. Sends no load; may be given more than once
+    #[arg(long, value_name = "SERVER[=ADDRESS]")]
     at: Vec<String>,
     /// Print JSON
     #[arg(long)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use queuebench_harness::profile::{Consumer, Profile};
-use queuebench_harness::subject::{Endpoints, Part, SubjectRequest, configure_at};
-use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
+use queuebench_harness::subject::{Endpoints, SubjectRequest, configure_at};
+use queuebench_testcontainers::{Needs, Running, StartOptions, start};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::flags::ServerFlags;
@@ -14,7 +14,7 @@ use crate::admission;
 use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
-use crate::run::experiment::servers::ServerOptions;
+use crate::run::experiment::servers::{ServerOptions, from_this_machine};
 use crate::run::experiment::{Remarks, Usage};
 use crate::shard::ShardSpec;
 use crate::ui::{say, warn};
@@ -75,18 +75,17 @@ impl Plan {
             .into());
         }
         let mut servers: Vec<Running> = Vec::new();
-        for Part { server, deployment, request, .. } in request.parts() {
-            let own = deployment.at.and_then(|address| External::at_for(server, &address));
-            let external = own.or_else(|| place.sources.external(server));
-            let Some(external) = external else {
+        for part in request.parts() {
+            let server = part.server;
+            let Some(address) = place.sources.address_of_part(&part) else {
                 let message =
                     format!("shards start no servers: say where {server} runs, with --at {server}=ADDRESS");
                 return Err(Usage::new(message).into());
             };
             let options = StartOptions {
-                external: Some(external),
+                external: Some(from_this_machine(server, address).map_err(Usage::new)?),
                 time_limit: RESPONSE_TIMEOUT,
-                needs: request.with_client_settings(Needs::default()),
+                needs: part.request.with_client_settings(Needs::default()),
                 ..StartOptions::from_env(server)
             };
             match runtime()?.block_on(start(server, options)) {

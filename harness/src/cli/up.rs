@@ -7,14 +7,14 @@ use anyhow::bail;
 use clap::Args;
 use queuebench_harness::subject::BackendName;
 use queuebench_testcontainers::{
-    Extension, Needs, Provisioner, Running, Server, StartOptions, start, start_cluster,
+    Extension, Needs, Running, Server, StartOptions, start, start_cluster,
 };
 
 use super::flags::{DurabilityArg, ViaArg};
 use super::{print, stop_on_signal};
 use crate::exit::Exit;
 use crate::program::{runtime, with_own_program};
-use crate::run::experiment::Usage;
+use crate::run::experiment::{Usage, targets};
 use crate::ui::{Ui, say, server_line};
 
 /// The default number of members.
@@ -65,6 +65,9 @@ impl Up {
                 "--port applies to a single server, but {subject} has {names}: start each by itself"
             )));
         }
+        if let Some(line) = targets::line_of_unused_variables(servers) {
+            say(&line);
+        }
         match members {
             Some(_) if self.port.is_some() => {
                 bail!(Usage::new("--port applies to a single server; each member gets a free port"))
@@ -81,7 +84,7 @@ impl Up {
         }
     }
 
-    /// The variables give the address or image of the usual release, which must not stand in for another.
+    /// The variables give the image of the usual release, which must not stand in for another.
     fn options(&self, backend: Server) -> StartOptions {
         if self.subject.setup().names_release() {
             StartOptions::default()
@@ -142,11 +145,6 @@ impl Up {
                 needs: self.needs(),
                 ..self.options(backend)
             };
-            if options.external.is_some()
-                && let Some(variable) = backend.address_variable()
-            {
-                ui.say(&format!("{variable} is set, so this waits for that server and starts none"));
-            }
             let starting = async {
                 let server = start(backend, options.clone()).await?;
                 Extension::install_all(&[&self.subject.name], &server, &options).await.map(|()| server)
@@ -173,7 +171,7 @@ impl Up {
             say("running; Ctrl-C stops");
             stop.cancelled().await;
         }
-        for server in running.iter().filter(|s| s.provisioner() != Provisioner::External) {
+        for server in &running {
             server.stop(STOP_DEADLINE).await?;
         }
         Ok(match has_failed {

@@ -96,11 +96,10 @@ pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exi
 }
 
 fn resolve(folder: &CommandFolder) -> anyhow::Result<Experiment> {
-    let Command { words, at, require, lines, whereabouts, .. } =
+    let Command { words, require, lines, whereabouts, .. } =
         serde_json::from_reader(std::io::stdin().lock()).context("cannot read the runner's command")?;
     folder.forget_command().context("cannot empty the file of the runner's command")?;
     let (mut request, _) = parse(&words)?.into_request();
-    request.servers.at.extend(at);
     request.out = folder.out();
     request.placement.whereabouts = Some(whereabouts);
     // The runner has made the same remarks.

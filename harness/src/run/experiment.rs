@@ -8,7 +8,7 @@
 //! | modules | what they do |
 //! |---|---|
 //! | `usage` `command_line` `secrets` `record` | Word the errors, the commands and the record, without secrets. |
-//! | `room` `scenario` `gates` `gate_options` `servers` `remote_servers` `placement` | Describe the machines, servers, faults and gates. |
+//! | `room` `scenario` `gates` `gate_options` `servers` `targets` `placement` | Describe the machines, servers, faults and gates. |
 //! | `key` `key_flags` `assignment` `load` `caller` | Say what the user changes in the profile. |
 //! | `probe` `curve` `workers` `point` | Describe a point, which is one complete load, and the loads that follow from it. |
 //! | `systems` `faults` `platform` `checks` `standard` | Fit a load to its subjects, and refuse one that cannot run. |
@@ -46,7 +46,6 @@ pub(crate) mod probe;
 pub(crate) mod programs;
 mod question;
 pub(crate) mod record;
-pub(crate) mod remote_servers;
 mod repeat;
 mod request;
 mod resolve;
@@ -60,6 +59,7 @@ mod set;
 mod standard;
 mod sweep;
 pub(crate) mod systems;
+pub(crate) mod targets;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -1,46 +1,61 @@
-//! Reads the address, credentials and image of a server from the environment.
+//! Reads the credentials and the image of a server from the environment, and its address if the user asks for that.
 //!
 //! The environment variables are those of the `nats` command-line client and the usual Kafka images, so an environment
-//! that works for them works here.
+//! that works for them works here. A shell often has an application's address, so a variable alone chooses no server.
 
 use std::env;
 
 use crate::request::{External, Server, StartOptions};
 
 impl StartOptions {
-    /// The defaults, plus the environment's settings for `backend`: address and credentials ([`External::from_env`]),
-    /// image (`QUEUEBENCH_NATS_IMAGE` and so on) and cache (`XDG_CACHE_HOME`).
+    /// The defaults, plus the environment's settings for `backend`: image (`QUEUEBENCH_NATS_IMAGE` and so on) and cache
+    /// (`XDG_CACHE_HOME`).
     pub fn from_env(backend: Server) -> Self {
         let image = format!("QUEUEBENCH_{}_IMAGE", backend.name().to_uppercase());
-        Self {
-            external: External::from_env(backend),
-            image: env::var(image).ok().filter(|image| !image.is_empty()),
-            ..Self::default()
+        Self { image: from_environment(&image), ..Self::default() }
+    }
+}
+
+impl Server {
+    /// The address that stands for the value of its variable, like `$NATS_URL`. The machine that connects reads it.
+    pub fn address_in_variable(self) -> Option<String> {
+        Some(format!("${}", self.address_variable()?))
+    }
+
+    /// The name of its address variable, if this process has that variable.
+    pub fn exported_address_variable(self) -> Option<&'static str> {
+        self.address_variable().filter(|name| from_environment(name).is_some())
+    }
+
+    /// Checks an address as the user wrote it. It reads no variable of an address, since another machine may have that.
+    ///
+    /// # Errors
+    /// What is wrong with the address. The text holds no secret.
+    pub fn check_written_address(self, address: &str) -> Result<(), String> {
+        let Some(in_variable) = self.address_in_variable() else {
+            return Err(format!("the nodes of a {self} are fresh for every trial"));
+        };
+        if address == in_variable {
+            return Ok(());
         }
+        // Any other variable may hold a secret, which a shared profile could then send to a name server.
+        if address.starts_with('$') {
+            return Err(format!("the only variable that can give it is {in_variable}"));
+        }
+        self.recipe().external(address.to_owned(), &from_environment).check(self)
     }
 }
 
 impl External {
-    /// `NATS_URL` with `NATS_USER`, `NATS_PASSWORD`, `NATS_TOKEN`, `NATS_CREDS`, `NATS_CA`, `NATS_CERT`,
-    /// `NATS_KEY`; or `KAFKA_BROKERS` with `KAFKA_SECURITY_PROTOCOL`, `KAFKA_SASL_MECHANISM`,
-    /// `KAFKA_SASL_USERNAME`, `KAFKA_SASL_PASSWORD`, `KAFKA_SSL_CA`, `KAFKA_SSL_CERT`, `KAFKA_SSL_KEY`.
-    /// etcd: `ETCDCTL_ENDPOINTS` with `ETCDCTL_USER`, `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`, `ETCDCTL_CERT`,
-    /// `ETCDCTL_KEY`; our own store: `KV_URLS`; several with commas. None where the address is not set.
+    /// The server at `address`, with the credentials for `server` from the environment, like `NATS_USER` and `NATS_CA`.
+    /// Those in the address take precedence. `None` if that kind of server cannot be external.
     ///
-    /// `NATS_URL` may include credentials (`nats://user:password@host:4222`), which take precedence over the other
-    /// variables.
-    pub fn from_env(server: Server) -> Option<Self> {
-        Self::from_lookup(server, from_environment)
-    }
-
-    /// The server at `address`, with the credentials for `server` from the environment. `None` if that kind of server
-    /// cannot be external.
+    /// [`Server::address_in_variable`] is replaced by its value. Without a value, [`check`](Self::check) fails.
     pub fn at_for(server: Server, address: &str) -> Option<Self> {
-        let of_address = server.recipe().address_variable()?;
-        Self::from_lookup(server, |name| match name {
-            name if name == of_address => Some(address.to_owned()),
-            name => from_environment(name),
-        })
+        if server.address_in_variable()? != address {
+            return Some(server.recipe().external(address.to_owned(), &from_environment));
+        }
+        Some(Self::from_lookup(server, from_environment).unwrap_or_else(|| Self::at(address)))
     }
 
     /// The variables with credentials for `server` that are set.
@@ -67,6 +82,11 @@ impl External {
     /// # Errors
     /// What is wrong with it as the address of `server`. The text holds no secret.
     pub fn check(&self, server: Server) -> Result<(), String> {
+        if let Some(variable) = server.address_variable()
+            && self.address.strip_prefix('$') == Some(variable)
+        {
+            return Err(format!("{variable} is not set; set it, or give --at {server}=ADDRESS"));
+        }
         server.recipe().check_address(&self.address)
     }
 
@@ -134,7 +154,14 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_names_the_server_and_its_credentials() {
+    fn an_address_may_stand_only_for_the_variable_of_its_server() {
+        assert_eq!(Server::Nats.check_written_address("$NATS_URL"), Ok(()));
+        assert!(Server::Nats.check_written_address("$HOME").unwrap_err().ends_with("$NATS_URL"));
+        assert!(External::at("$NATS_URL").check(Server::Nats).unwrap_err().starts_with("NATS_URL is not set"));
+    }
+
+    #[test]
+    fn the_variables_give_the_address_and_the_credentials() {
         let external = External::from_lookup(Server::Kafka, |name| match name {
             "KAFKA_BROKERS" => Some("a:9092,b:9092".to_owned()),
             "KAFKA_SASL_PASSWORD" => Some("secret".to_owned()),

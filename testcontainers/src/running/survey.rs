@@ -45,7 +45,7 @@ pub fn survey(server: Server, options: &StartOptions) -> LocalBoxFuture<'_, [Pro
 async fn external(server: Server, options: &StartOptions) -> Result<Availability, StartError> {
     let Some(external) = options.external.clone() else {
         let reason = match server.address_variable() {
-            Some(variable) => format!("no address was given ({variable} is not set)"),
+            Some(variable) => format!("no address was given; `--at {server}` takes the one in {variable}"),
             None => "its nodes are fresh for every trial".to_owned(),
         };
         return Ok(Availability::Closed { reason });

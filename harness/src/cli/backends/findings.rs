@@ -9,7 +9,7 @@ use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::Usage;
 use crate::run::experiment::placement::PlacementOptions;
-use crate::run::experiment::servers::server_at;
+use crate::run::experiment::servers::{from_this_machine, named_server};
 use crate::run::trial::remote::Machines;
 use crate::ui::{Ui, say};
 
@@ -19,9 +19,21 @@ pub(super) fn show(
     placement: &PlacementOptions,
     as_json: bool,
 ) -> anyhow::Result<Exit> {
-    let servers: Result<Vec<_>, _> = addresses.iter().map(|text| server_at(text)).collect();
-    let servers = servers.map_err(|reason| Usage::new(format!("--at: {reason}")))?;
-    let placement = placement.for_examining(&servers)?;
+    let mut named = Vec::new();
+    for text in addresses {
+        named.push(named_server(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?);
+    }
+    let placement = placement.for_examining(&named)?;
+    let mut servers = Vec::new();
+    for (server, address) in named {
+        let external = if placement.is_some() && address.starts_with('$') {
+            // The variable is one of the other machine.
+            External::at(address)
+        } else {
+            from_this_machine(server, &address).map_err(Usage::new)?
+        };
+        servers.push((server, external));
+    }
     if let Some(warning) = placement.as_ref().and_then(|placement| placement.warning.as_ref()) {
         say(&format!("warning: {warning}"));
     }

@@ -12,7 +12,7 @@ pub(in crate::cli) async fn lines(experiment: &Experiment) -> Vec<String> {
     for point in &experiment.points {
         for Part { server, deployment, .. } in point.subjects.iter().flat_map(SubjectRequest::parts) {
             let Deployment { at, image, program, setup, .. } = deployment;
-            let is_given = at.is_some() || program.is_some() || experiment.sources.external(server).is_some();
+            let is_given = at.is_some() || program.is_some() || experiment.sources.is_external(server);
             let via = match image {
                 Some(_) => Via::Docker,
                 None if is_given => continue,

@@ -13,9 +13,10 @@ use crate::run::experiment::servers::{DATA_DIR_VARIABLE, ServerOptions, data_dir
 #[derive(Debug, Args)]
 pub(crate) struct ServerFlags {
     /// Use a running server, like `nats=nats://10.0.0.1:4222` or `kafka=a:9092,b:9092`; may be given more than once.
+    /// Without an address, it takes the one in the server's variable, like `NATS_URL`, on the machine that sends the load.
     /// With a system's name as SERVER, only that system uses it. Credentials come from the environment (`NATS_USER`,
     /// `KAFKA_SSL_CA`, …)
-    #[arg(long, value_name = "SERVER=ADDRESS")]
+    #[arg(long, value_name = "SERVER[=ADDRESS]")]
     at: Vec<String>,
     /// Load a running server even if that can harm the data of others, for instance by making Redis evict their keys.
     /// `backends --at` shows what a run would refuse
@@ -44,7 +45,7 @@ impl ServerFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum ViaArg {
-    /// An external address, else docker, else native
+    /// The server of --at, else docker, else native
     Auto,
     /// Containers only
     Docker,

@@ -22,7 +22,7 @@ use crate::run::experiment::checks::check_settings;
 use crate::run::experiment::key_flags::within;
 use crate::run::experiment::record::{short_id, uuid_seed};
 use crate::run::experiment::scenario::{self, Scenario};
-use crate::run::experiment::{Remarks, faults, servers};
+use crate::run::experiment::{Remarks, faults, servers, targets};
 use crate::run::testbed::deployment::read_back;
 use crate::run::testbed::servers::{Provisioning, Servers};
 use crate::run::trial::nemesis::{LEADER_LIMIT, ServerSet};
@@ -84,13 +84,15 @@ impl<'a> Keeper<'a> {
         let subjects = vec![subject.clone()];
         faults::check(&profile, &subjects, Via::Auto)?;
         check_settings(&profile, &subjects, Size(0), &|_| false, Remarks(&say))?;
+        if let Some(line) = targets::line_of_unused_variables(subject.backend.server_kinds()) {
+            say(&line);
+        }
         let root = target_folder().join("queuebench/brokers");
         let folder = std::fs::create_dir_all(&root)
             .and_then(|()| TempDir::with_prefix_in(subject.plain_name() + "-", &root))
             .with_context(|| format!("cannot use {}", root.display()))?;
         let provisioning = Provisioning { via: Via::Auto, given: &[], profile: &profile, out: &root };
         let mut servers = Servers::new(&provisioning, &short_id(0), folder.path(), &Ui::plain(), stop);
-        servers.ignore_external();
         servers.keep_data_in(servers::data_dir_of_environment()?);
         Ok(Self { servers, subject, profile, queue: builder.queue.as_deref(), folder, stop })
     }

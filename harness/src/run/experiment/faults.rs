@@ -62,7 +62,7 @@ impl Target {
     }
 
     /// Whether the run starts these servers itself. It does not if the subject has the key `at`. If the subject names
-    /// an image or a program, it does, even if `--at` or a variable gives an address for this kind of server.
+    /// an image or a program, it does, even if `--at` gives an address for this kind of server.
     pub(super) fn is_started(&self, sources: &Sources) -> bool {
         let Deployment { at, image, program, .. } = &self.deployment;
         at.is_none() && (image.is_some() || program.is_some() || !sources.is_external(self.server))

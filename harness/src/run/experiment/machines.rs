@@ -14,7 +14,7 @@ use super::placement::{On, Placement, PlacementOptions, WholeCommand, left_behin
 use super::point::{Point, Task, time_limit};
 use super::preview;
 use super::resolved::Experiment;
-use super::servers::ServerOptions;
+use super::servers::{ServerOptions, from_this_machine};
 use super::usage::Usage;
 use crate::run::trial::remote::protocol::command::KEEPING;
 use crate::shard::files_of;
@@ -126,13 +126,16 @@ pub(super) fn place(
     Ok(Some(Placement { addresses, whole, warning, ..options.new_machines(on, shards, deadline)? }))
 }
 
-/// Returns the address of each server that the subjects need, or nothing without `--on`. Since `--on` starts no
-/// servers, a server without an address is refused, unless the pods' variables may hold the address.
+/// Returns the address of each server that the subjects need, as it was written, or nothing without `--on`. Since `--on`
+/// starts no servers, a server without an address is refused. So is a variable that the sending machine lacks.
 pub(super) fn addresses(
     options: &PlacementOptions,
     servers: &ServerOptions,
     subjects: &[SubjectRequest],
 ) -> Result<Vec<(Server, String)>, Usage> {
+    if options.sends_load_from_here() {
+        check_variables(servers, subjects)?;
+    }
     if !options.is_remote() {
         return Ok(Vec::new());
     }
@@ -156,25 +159,30 @@ pub(super) fn addresses(
                     "--on starts no servers: give {name} `at`, not `image` or `program`"
                 )));
             }
-            match servers.address_of(server).or_else(|| address_in_environment(server)) {
-                Some(address) => addresses.push((server, address)),
-                None if options.may_have_addresses_in_pods() => {}
-                None => return Err(lacks_address(server)),
-            }
+            let address = servers.sources.address_of_kind(server).ok_or_else(|| lacks_address(server))?;
+            addresses.push((server, address.to_owned()));
         }
     }
     Ok(addresses)
 }
 
-fn address_in_environment(server: Server) -> Option<String> {
-    let address = std::env::var(server.address_variable()?).ok()?;
-    if address.is_empty() { None } else { Some(address) }
+/// Refuses an address like `$NATS_URL` if this machine lacks that variable, or has no address in it.
+fn check_variables(servers: &ServerOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    for part in subjects.iter().flat_map(SubjectRequest::parts) {
+        if let Some(address) = servers.sources.address_of_part(&part)
+            && part.server.address_in_variable().as_deref() == Some(address)
+        {
+            from_this_machine(part.server, address).map_err(Usage::new)?;
+        }
+    }
+    Ok(())
 }
 
 fn lacks_address(server: Server) -> Usage {
-    let variable = server.address_variable().map(|name| format!(" or {name}")).unwrap_or_default();
+    let variable = server.address_variable().unwrap_or_default();
     Usage::new(format!(
-        "--on starts no servers: say where {server} runs, with --at {server}=ADDRESS{variable}"
+        "--on starts no servers: say where {server} runs, with --at {server}=ADDRESS, or with `--at {server}` for the \
+         address in {variable} of those machines"
     ))
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_harness::units::Span;
-use queuebench_testcontainers::{External, Server};
+use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 
 use super::record::uuid_seed;
@@ -144,6 +144,11 @@ impl PlacementOptions {
         self.on.is_some()
     }
 
+    /// Whether this machine sends the load, so that its variables are those that count.
+    pub(super) fn sends_load_from_here(&self) -> bool {
+        !self.is_remote() || self.whereabouts.is_some()
+    }
+
     /// Returns the command line for the other machine, if that machine runs the whole command. Returns `None` without
     /// `--on`, with several shards, and for a request that is not this process's command line.
     pub(super) fn whole_command_line(&self, shards: u16) -> Option<&[OsString]> {
@@ -169,12 +174,11 @@ impl PlacementOptions {
     }
 
     /// Describes one machine of `--on` that examines these servers and sends no load. Returns `None` without `--on`.
-    pub(crate) fn for_examining(&self, servers: &[(Server, External)]) -> anyhow::Result<Option<Placement>> {
+    pub(crate) fn for_examining(&self, servers: &[(Server, String)]) -> anyhow::Result<Option<Placement>> {
         self.check()?;
         let Some(on) = &self.on else { return Ok(None) };
-        let addresses = Vec::from_iter(servers.iter().map(|(server, at)| (*server, at.address.clone())));
         Ok(Some(Placement {
-            warning: left_behind::warning(on, &addresses, &[]),
+            warning: left_behind::warning(on, servers, &[]),
             ..self.new_machines(on, 1, LONGEST_EXAMINING)?
         }))
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use queuebench_harness::profile::{Profile, builtin};
+use queuebench_harness::profile::{Model, Phase, Profile, builtin};
 use queuebench_harness::subject::{Deployment, Replicas, SubjectRequest};
 use queuebench_harness::units::Span;
 use queuebench_model::TRIALS_MIN;
@@ -12,7 +12,6 @@ use queuebench_reports::sweep::label;
 use super::point::{Point, Task};
 use super::probe::{CapacityTask, per_second};
 use super::question::TRIAL_OVERHEAD;
-use super::remote_servers::describe_phase;
 use super::resolved::Experiment;
 use super::workers::time_behind;
 use super::{service, sweep};
@@ -117,6 +116,20 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
         text += &format!("\n{:>8}  {what}", Span(at).to_string());
     }
     text
+}
+
+/// Describes a phase's load, like `500/s for 5s` or `top speed with 100 in flight for 5s`.
+fn describe_phase(phase: &Phase) -> String {
+    let rate = match (&phase.rate, phase.model, phase.in_flight) {
+        (Some(rate), Model::Open, _) => match serde_json::to_value(rate) {
+            Ok(serde_json::Value::String(constant)) => constant,
+            Ok(shape) => shape.to_string(),
+            Err(_) => "its own rate".to_owned(),
+        },
+        (_, _, Some(count)) => format!("top speed with {count} in flight"),
+        (_, _, None) => "top speed".to_owned(),
+    };
+    format!("{rate} for {}", phase.duration)
 }
 
 /// Returns the subject's name, with its number of replicas if that is known and above 1.

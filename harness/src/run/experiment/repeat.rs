@@ -3,7 +3,7 @@
 //!
 //! A flag that is in none of the lists below is left out. That is for flags like `--out`, which change no figure.
 
-use queuebench_harness::subject::{Deployment, SubjectRequest};
+use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::assignment::Assignment;
@@ -86,13 +86,19 @@ fn addresses_without_passwords(sources: &Sources, subjects: &[SubjectRequest]) -
         // A subject that is named like a server is left out: its `--at` would reach all subjects on that kind of
         // server.
         if subject.name.parse::<Server>().is_err()
-            && let Some(address) = Deployment::from_request(subject).at
+            && let Some(address) = subject.overrides.get("at").and_then(toml::Value::as_str)
         {
             addresses.push(format!("{}={}", subject.name, External::at(address).shown()));
         }
     }
-    for (server, external) in sources.used_by(subjects) {
-        addresses.push(format!("{server}={}", external.shown()));
+    for server in Server::ALL {
+        let Some(address) = sources.address_of_kind(server) else { continue };
+        if server.address_in_variable().as_deref() == Some(address) {
+            // The variable may have a log-in too, and another machine may read it.
+            addresses.push(server.to_string());
+        } else if let Some(external) = External::at_for(server, address) {
+            addresses.push(format!("{server}={}", external.shown()));
+        }
     }
     addresses
 }

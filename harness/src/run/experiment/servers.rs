@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use queuebench_harness::subject::{Backend, BackendName, Deployment, Replicas, SubjectRequest};
+use queuebench_harness::subject::{Backend, BackendName, Deployment, Part, Replicas, SubjectRequest};
 use queuebench_queue::Durability;
 use queuebench_stores::cluster::ClusterConfig;
 use queuebench_testcontainers::{External, Server, Via};
@@ -17,8 +17,8 @@ pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
 pub(crate) struct Sources {
     /// How servers may be started.
     pub(crate) via: Via,
-    /// The servers that `--at` names by their kind. They run already.
-    pub(crate) given: Vec<(Server, External)>,
+    /// The servers that `--at` names by their kind, each with its address as it was written. They run already.
+    pub(crate) given: Vec<(Server, String)>,
 }
 
 impl Default for Sources {
@@ -28,18 +28,25 @@ impl Default for Sources {
 }
 
 impl Sources {
-    /// Returns the running server of this kind that `--at` names, or else the environment, which counts only with
-    /// `--via auto`. Returns `None` if neither names one. The run does not control the settings of such a server.
-    pub(crate) fn external(&self, server: Server) -> Option<External> {
-        match self.given.iter().rfind(|(given, _)| *given == server) {
-            Some((_, external)) => Some(external.clone()),
-            None if self.via == Via::Auto => External::from_env(server),
-            None => None,
+    /// The address that `--at` gives for this kind of server, as it was written.
+    pub(crate) fn address_of_kind(&self, server: Server) -> Option<&str> {
+        self.given.iter().rfind(|(given, _)| *given == server).map(|(_, address)| address.as_str())
+    }
+
+    /// The address of a part's server, as it was written. `None` if the run starts that server.
+    pub(crate) fn address_of_part<'a>(&'a self, part: &'a Part) -> Option<&'a str> {
+        let Deployment { at, image, program, .. } = &part.deployment;
+        if at.is_some() {
+            at.as_deref()
+        } else if image.is_some() || program.is_some() {
+            None
+        } else {
+            self.address_of_kind(part.server)
         }
     }
 
-    pub(super) fn is_external(&self, server: Server) -> bool {
-        self.external(server).is_some()
+    pub(crate) fn is_external(&self, server: Server) -> bool {
+        self.address_of_kind(server).is_some()
     }
 
     /// Whether a server of the subject runs already, so that it may be in use by others.
@@ -49,28 +56,9 @@ impl Sources {
             || has_own_address(subject)
             || subject.children().iter().any(has_own_address)
     }
-
-    /// The servers of these subjects that run already.
-    pub(crate) fn used_by(&self, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
-        let mut used = Vec::new();
-        for server in Server::ALL {
-            let is_used = subjects.iter().any(|subject| subject.backend.server_kinds().contains(&server));
-            if is_used && let Some(external) = self.external(server) {
-                used.push((server, external));
-            }
-        }
-        used
-    }
-
-    /// Returns the running servers of these subjects that an environment variable names, and `--at` does not.
-    pub(crate) fn named_by_environment(&self, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
-        let mut servers = self.used_by(subjects);
-        servers.retain(|(server, _)| self.given.iter().all(|(given, _)| given != server));
-        servers
-    }
 }
 
-/// Whether the subject's key `at` names its server.
+/// Whether the subject's own table names its server.
 pub(super) fn has_own_address(subject: &SubjectRequest) -> bool {
     Deployment::from_request(subject).at.is_some()
 }
@@ -78,8 +66,8 @@ pub(super) fn has_own_address(subject: &SubjectRequest) -> bool {
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Default)]
 pub(crate) struct ServerOptions {
-    /// Each entry is `SERVER=ADDRESS` or `SUBJECT=ADDRESS`. The front ends leave it as text, so that their errors
-    /// cannot print a password.
+    /// Each entry is `SERVER` or `SUBJECT`, with or without `=ADDRESS`. The front ends leave it as text, so that their
+    /// errors cannot print a password.
     pub(crate) at: Vec<String>,
     /// [`apply`](Self::apply) adds the entries of `at` that name a kind of server.
     pub(crate) sources: Sources,
@@ -90,10 +78,9 @@ pub(crate) struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// The address that `--at` gives for this kind of server, as it was written.
-    pub(crate) fn address_of(&self, server: Server) -> Option<String> {
-        let mut given = self.at.iter().filter_map(|text| text.split_once('='));
-        given.rfind(|(name, _)| name.parse().ok() == Some(server)).map(|(_, address)| address.to_owned())
+    /// The name of the server or subject in each value of `--at`.
+    pub(super) fn names_in_at(&self) -> impl Iterator<Item = &str> {
+        self.at.iter().map(|text| split_at(text).0)
     }
 
     /// Gives the subjects what `--at`, `--allow-harm` and `--replicas` say.
@@ -103,34 +90,45 @@ impl ServerOptions {
         remarks: Remarks<'_>,
     ) -> Result<(), Usage> {
         self.read_addresses(subjects)?;
-        if self.allow_harm {
-            for subject in subjects.iter_mut() {
-                subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
-            }
-        }
+        self.settle_harm(subjects)?;
         match self.replicas {
             Some(replicas) => set_replicas(subjects, replicas, remarks),
             None => Ok(()),
         }
     }
 
+    /// Gives the subjects what `--allow-harm` says. People share profiles, so one that allows harm by itself is refused.
+    fn settle_harm(&self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
+        for subject in subjects {
+            if self.allow_harm {
+                subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
+            } else if Deployment::allows_harm(subject) || subject.children().iter().any(Deployment::allows_harm) {
+                return Err(Usage::new(format!(
+                    "the profile gives {} `allow_harm = true`, and a profile cannot allow that; take the key out, or add \
+                     --allow-harm if the data of others may be harmed",
+                    subject.name.escape_debug()
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Gives each address of `--at` to the subject that it names, or else to its kind of server.
     fn read_addresses(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
-        for text in &mut self.at {
-            let (name, address) = text.split_once('=').unwrap_or_default();
+        for text in &self.at {
+            let (name, address) = split_at(text);
             // A name that is both a subject's and a kind of server's means the kind of server.
             if name.parse::<Server>().is_err()
                 && let Some(subject) = subjects.iter_mut().find(|subject| subject.name == name)
             {
+                let address = match address {
+                    Some(address) => address.to_owned(),
+                    None => address_in_variable_of(subject)?,
+                };
                 subject.overrides.insert("at".to_owned(), address.into());
                 continue;
             }
-            // Replaces an alias like `pg` by the backend's own name, which `server_at` knows.
-            if let Ok(backend) = name.parse::<Backend>() {
-                *text = format!("{backend}={address}");
-            }
-            let server = server_at(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?;
-            self.sources.given.push(server);
+            self.sources.given.push(named_server(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?);
         }
         Ok(())
     }
@@ -139,7 +137,7 @@ impl ServerOptions {
     /// default. Otherwise the list is empty.
     pub(super) fn unusual_backends(&self) -> Vec<BackendName> {
         let mut backends: Vec<BackendName> = Vec::new();
-        for (name, _) in self.at.iter().filter_map(|text| text.split_once('=')) {
+        for name in self.names_in_at() {
             if let Ok(backend) = name.parse::<BackendName>()
                 && backends.iter().all(|earlier| earlier.name != backend.name)
             {
@@ -222,20 +220,53 @@ pub(crate) fn data_dir(text: &str) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Parses a value of `--at`, like `nats=nats://10.0.0.1:4222`, into the kind of server and its checked address.
-pub(crate) fn server_at(text: &str) -> Result<(Server, External), String> {
-    // With `:` or `@` before the `=`, the text is a bare address. An error must not print it, as it may hold a
-    // password.
-    let named = text.split_once('=').filter(|(server, _)| !server.contains([':', '@']));
-    let (server, address) = named.ok_or("want a server and its address, like nats=host:4222")?;
-    let server = server.parse::<Server>().map_err(|error| error.to_string())?;
-    if address.is_empty() {
-        return Err(format!("{server} has no address"));
+/// Splits a value of `--at` into its name and its address, if it has one.
+fn split_at(text: &str) -> (&str, Option<&str>) {
+    match text.split_once('=') {
+        Some((name, address)) => (name, Some(address)),
+        None => (text, None),
     }
+}
+
+/// The address that `--at SUBJECT` stands for.
+fn address_in_variable_of(subject: &SubjectRequest) -> Result<String, Usage> {
+    if let [server] = subject.backend.server_kinds()
+        && let Some(address) = server.address_in_variable()
+    {
+        return Ok(address);
+    }
+    let name = &subject.name;
+    Err(Usage::new(format!("--at: no variable has the address of {name}; want {name}=ADDRESS")))
+}
+
+/// Parses a value of `--at`, like `nats=nats://10.0.0.1:4222`, into the kind of server and its checked address. That
+/// of a plain `nats` is `$NATS_URL`, which only the machine that connects replaces by its value.
+pub(crate) fn named_server(text: &str) -> Result<(Server, String), String> {
+    const WANTED: &str = "want a server and its address, like nats=host:4222, or `nats` alone for the one in NATS_URL";
+    let (name, address) = split_at(text);
+    // An alias like `pg` stands for its backend.
+    let name = name.parse::<Backend>().map_or(name, |backend| backend.name());
+    let server = match name.parse::<Server>() {
+        Ok(server) => server,
+        // The text may be a bare address. An error must not print it, as it may hold a password.
+        Err(_) if address.is_none() || name.contains([':', '@']) => return Err(WANTED.to_owned()),
+        Err(error) => return Err(error.to_string()),
+    };
+    let address = match address {
+        Some("") => return Err(format!("{server} has no address")),
+        Some(address) => address.to_owned(),
+        None => server.address_in_variable().unwrap_or_default(),
+    };
+    server.check_written_address(&address).map_err(|reason| format!("the address of {server}: {reason}"))?;
+    Ok((server, address))
+}
+
+/// The server at a written address, with the address and the log-in that this machine's variables give it.
+pub(crate) fn from_this_machine(server: Server, address: &str) -> Result<External, String> {
     let external = External::at_for(server, address);
     let external = external.ok_or_else(|| format!("the nodes of a {server} are fresh for every trial"))?;
     external.check(server).map_err(|reason| format!("the address of {server}: {reason}"))?;
-    Ok((server, external))
+    Ok(external)
 }
 
 #[cfg(test)]
@@ -244,16 +275,24 @@ mod tests {
 
     #[test]
     fn a_server_that_runs_already_is_given_by_its_name_and_address() {
-        let (server, external) = server_at("kafka=a:9092,b:9092").unwrap();
-        assert_eq!((server, external.address.as_str()), (Server::Kafka, "a:9092,b:9092"));
+        for (text, server, address) in [
+            ("kafka=a:9092,b:9092", "kafka", "a:9092,b:9092"),
+            ("redis", "redis", "$REDIS_URL"),
+            ("pg", "postgres", "$POSTGRES_URL"),
+        ] {
+            assert_eq!(named_server(text), Ok((server.parse().unwrap(), address.to_owned())));
+        }
         for (text, wants) in [
             ("host:4222", "like nats=host:4222"),
-            ("rabbit=host:5672", "`rabbit` is not one of nats, kafka"),
+            ("hush", "like nats=host:4222"),
+            ("rabit=host:5672", "`rabit` is not one of nats, kafka"),
             ("nats=", "nats has no address"),
+            ("nats=$HOME", "$NATS_URL"),
             ("cluster=a:1", "fresh for every trial"),
+            ("cluster", "fresh for every trial"),
         ] {
-            let refusal = server_at(text).unwrap_err();
-            assert!(refusal.contains(wants), "{refusal}");
+            let refusal = named_server(text).unwrap_err();
+            assert!(refusal.contains(wants) && !refusal.contains("hush"), "{refusal}");
         }
     }
 }

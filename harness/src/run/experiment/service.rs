@@ -190,18 +190,12 @@ fn flag_of_key(key: &str) -> String {
     if key == "server" { "at".to_owned() } else { key.replace('_', "-") }
 }
 
-/// Returns the service's broker, and the backend for a service on it. `--at` names the broker, or else the environment.
-/// Fails unless exactly one is named.
+/// Returns the service's broker, and the backend for a service on it. Fails unless `--at` names exactly one.
 fn broker(servers: &ServerOptions) -> Result<(Server, Backend), Usage> {
-    let named: Vec<Backend> =
-        servers.at.iter().filter_map(|text| text.split_once('=')?.0.parse().ok()).collect();
+    let named: Vec<Backend> = servers.names_in_at().filter_map(|name| name.parse().ok()).collect();
     let mut brokers = Vec::new();
     for server in Server::ALL {
-        let is_given = if servers.at.is_empty() {
-            servers.sources.is_external(server)
-        } else {
-            named.iter().any(|backend| backend.name() == server.name())
-        };
+        let is_given = named.iter().any(|backend| backend.name() == server.name());
         if is_given && let Some(backend) = Backend::service_on(server) {
             brokers.push((server, backend));
         }
@@ -209,7 +203,8 @@ fn broker(servers: &ServerOptions) -> Result<(Server, Backend), Usage> {
     match brokers[..] {
         [only] => Ok(only),
         _ => Err(Usage::new(format!(
-            "load needs one --at with the service's broker, like `--at kafka=127.0.0.1:9092`; it serves {}",
+            "load needs one --at with the service's broker, like `--at kafka=127.0.0.1:9092`, or `--at kafka` for the one in \
+             KAFKA_BROKERS; it serves {}",
             Backend::brokers_of_services()
         ))),
     }

@@ -33,9 +33,7 @@ pub(crate) struct Servers {
     stop: CancellationToken,
     via: containers::Via,
     /// The servers that were given by address.
-    given: Vec<(containers::Server, containers::External)>,
-    /// Whether a variable such as `NATS_URL` may name a server.
-    takes_external: bool,
+    given: Vec<(containers::Server, String)>,
     /// How all compared stores are started; decided before the first one starts.
     store_via: Option<containers::Via>,
     /// Whether faults break links between members.
@@ -131,8 +129,8 @@ const STOP_DEADLINE: Duration = Duration::from_secs(15);
 /// Where servers come from, and what they are set up for.
 pub(crate) struct Provisioning<'a> {
     pub(crate) via: containers::Via,
-    /// Servers that run already, beside those that the environment names.
-    pub(crate) given: &'a [(containers::Server, containers::External)],
+    /// Servers that run already, each with its address as it was written.
+    pub(crate) given: &'a [(containers::Server, String)],
     /// Its faults decide whether links and disks must be breakable.
     pub(crate) profile: &'a Profile,
     /// The folder that takes the logs. Its disk keeps a reserve.
@@ -152,7 +150,6 @@ impl Servers {
             stop: stop.clone(),
             via: provisioning.via,
             given: provisioning.given.to_vec(),
-            takes_external: true,
             store_via: if provisioning.profile.degrades_links() {
                 Some(containers::Via::Native)
             } else {
@@ -179,11 +176,6 @@ impl Servers {
         for subject in subjects {
             subject.raise_needs(profile, &mut self.needs);
         }
-    }
-
-    /// Makes the run start every server itself, even if the environment names a running one.
-    pub(crate) fn ignore_external(&mut self) {
-        self.takes_external = false;
     }
 
     /// Chooses the folder of the servers' data; `None` is the default.

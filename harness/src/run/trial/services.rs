@@ -29,7 +29,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(40);
 
 /// Environment variables that configure a deployment and its clients, and must not leak into a trial. An empty variable
 /// counts as unset.
-const DEPLOYMENT_VARS: [&str; 12] = [
+const DEPLOYMENT_VARS: [&str; 13] = [
     "API_BEARER_TOKEN",
     "API_BEARER_TOKEN_FILE",
     "API_TLS_CERT",
@@ -40,6 +40,8 @@ const DEPLOYMENT_VARS: [&str; 12] = [
     "GRPC_TLS_PORT",
     "MAX_CONNECTIONS_PER_CLIENT",
     "METRICS_PORT",
+    // An application's collector would get spans at the rate of the load.
+    "OTEL_EXPORTER_OTLP_ENDPOINT",
     "RATE_LIMIT_CLIENT_PER_S",
     "RATE_LIMIT_PER_S",
 ];

@@ -234,6 +234,10 @@ pub(super) fn configure(
     name: &str,
 ) -> Result<super::Configured, SettingsError> {
     let Source { request, profile, .. } = source;
+    // A list would go to the client as it is, with addresses of servers that the run neither starts nor examines.
+    if request.overrides.get(CHILDREN).is_some_and(|children| !children.is_table()) {
+        return Err(source.refuse_key(&[CHILDREN], "want a table, like { old = { backend = \"redis\" } }"));
+    }
     let children =
         request.read_children().map_err(|error| source.refuse_key(&error.keys(), &error.reason))?;
     for (key, value) in &request.overrides {

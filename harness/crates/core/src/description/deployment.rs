@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use queuebench_queue::Durability;
-use queuebench_testcontainers::{External, Server, ServerSetup};
+use queuebench_testcontainers::{Server, ServerSetup};
 
 use super::overrides::Source;
 use super::{Backend, Replicas, SettingsError, SubjectRequest};
 
+pub(super) mod address;
 pub(super) mod setup;
 
 /// The fewest replicas that keep a majority when one dies.
@@ -74,7 +75,7 @@ impl SubjectRequest {
 /// Subjects with equal deployments share their servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deployment {
-    /// The address of a running server.
+    /// The address of a running server, as the user wrote it.
     pub at: Option<String>,
     pub image: Option<String>,
     pub program: Option<PathBuf>,
@@ -93,12 +94,12 @@ impl Deployment {
     /// - `backend`: The kind of queue or store, if it is not `NAME`. Also `service` or `program`.
     /// - `durability`: What an acknowledgement must survive, as `--durability`.
     /// - `message_ids`: In place of the workload's.
-    /// - `at`: The address of a running server, as `--at`.
-    /// - `allow_harm`: As `--allow-harm`.
+    /// - `at`: The address of a running server, as `--at`. `"$REDIS_URL"` and the like take it from that server's variable.
+    /// - `allow_harm`: `false` exempts this system from `--allow-harm`. `true` is refused without that flag.
     /// - `replicas`: 1 to 5 servers. A store has 3 by default, and a queue 1.
     /// - `version`: The release of the server, like `"2.11.3"`.
-    /// - `image`: The container image to start, such as your own build.
-    /// - `program`: The server's program, to start it without a container.
+    /// - `image`: The container image to start, such as your own build. Needs `--allow-programs`.
+    /// - `program`: The server's program, to start it without a container. Needs `--allow-programs`.
     /// - `server_settings`: A table of the server's own settings.
     /// - `server_file`: Your configuration file, relative to the profile.
     /// - `cores`: The cores that each server gets to itself.
@@ -118,7 +119,7 @@ impl Deployment {
         let asked = request.stated_durability().or(request.durability);
         let replicas = replica_count(request, asked);
         Self {
-            at: request.text_setting("at").map(str::to_owned),
+            at: address::from_request(request),
             image: request.text_setting("image").map(str::to_owned),
             program: request.text_setting("program").map(PathBuf::from),
             replicas,
@@ -146,7 +147,7 @@ impl Deployment {
             };
             checked.map_err(|reason| source.refuse_key(&[key], reason))?;
         }
-        Ok(())
+        address::check_setting_of_client(source)
     }
 }
 
@@ -208,10 +209,8 @@ fn check_choice_of_server(backend: Backend, key: &str, value: &toml::Value) -> R
     let &[server] = backend.server_kinds() else {
         return Err(format!("needs a system with one kind of server, which {backend} is not"));
     };
-    if key == "at"
-        && let Some(given) = External::at_for(server, text)
-    {
-        given.check(server)?;
+    if key == "at" {
+        server.check_written_address(text)?;
     }
     Ok(())
 }

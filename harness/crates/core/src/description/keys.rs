@@ -2,7 +2,7 @@
 
 use queuebench_queue::{CompositeConfig, QueueConfig, fields};
 
-use super::deployment::setup;
+use super::deployment::{address, setup};
 use super::ids::MESSAGE_IDS;
 use super::pipeline::PipelineConfig;
 use super::program::ProgramConfig;
@@ -33,6 +33,7 @@ impl SubjectRequest {
     pub(super) fn is_key_of_harness(&self, key: &str) -> bool {
         key == MESSAGE_IDS
             || Deployment::KEYS.contains(&key)
+            || address::setting_of_client(self.backend) == Some(key)
             || setup::is_key(self.backend, key)
             || release::is_key(self.backend, key)
             || key == STRATEGY && self.backend == Backend::PipelineComposite

@@ -3,6 +3,7 @@
 use queuebench_testcontainers::{Server, ServerSetup};
 use toml::Table;
 
+use super::deployment::address;
 use super::overrides::Source;
 use super::{Backend, BackendName, Deployment, SettingsError, SubjectRequest, name};
 use crate::profile::Profile;
@@ -25,7 +26,7 @@ pub(super) fn is_key(backend: Backend, key: &str) -> bool {
 
 /// The fork that the run starts for the subject. With `at`, it starts none.
 pub(super) fn fork(request: &SubjectRequest) -> Option<&'static str> {
-    if request.overrides.contains_key("at") {
+    if address::from_request(request).is_some() {
         return None;
     }
     fork_called(request.backend, request.text_setting(SERVER)?)
@@ -91,7 +92,7 @@ fn check_fork(source: Source<'_>, server: Server, is_given: bool) -> Result<(), 
     if is_given && let Some(fork) = fork(request) {
         let name = &request.name;
         return Err(source.refuse(format!(
-            "it needs {fork}, but a flag or a variable gives the address of a {server}; give it its own, with --at {name}=ADDRESS"
+            "it needs {fork}, but --at gives the address of a {server}; give it its own, with --at {name}=ADDRESS"
         )));
     }
     Ok(())
@@ -114,6 +115,9 @@ pub(super) fn inherited_table(word: &str, profile: &Profile) -> Option<Table> {
         if table.get("backend").is_none_or(|backend| backend.as_str() == Some(parent)) {
             let mut inherited = table.clone();
             inherited.retain(|key, _| !["backend", "at", "image", "program", VERSION, SERVER].contains(&key));
+            if let Some(key) = address::setting_of_client(plain.backend) {
+                inherited.remove(key);
+            }
             return Some(inherited);
         }
     }

@@ -105,7 +105,7 @@ pub(super) fn configure_from(
 /// Checks the keys of a subject's table that are no settings of its client: those of its server, and `message_ids`.
 fn check_keys_of_harness(source: Source<'_>, endpoints: &Endpoints<'_>) -> Result<(), SettingsError> {
     Deployment::check(source)?;
-    let is_given = source.request.overrides.contains_key("at") || endpoints.has_given();
+    let is_given = Deployment::from_request(source.request).at.is_some() || endpoints.has_given();
     super::deployment::setup::check(source, is_given)?;
     super::ids::check(source)
 }

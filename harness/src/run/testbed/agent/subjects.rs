@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use anyhow::bail;
+use anyhow::Context as _;
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{Deployment, Endpoints, Part, configure_at};
-use queuebench_testcontainers::{External, Needs, Running, StartOptions, start};
+use queuebench_testcontainers::{Needs, Running, StartOptions, start};
 use serde_json::Value;
 
 use crate::admission::{admit, rows};
 use crate::run::experiment::record::visible_settings;
-use crate::run::experiment::servers::server_at;
+use crate::run::experiment::servers::{from_this_machine, named_server};
 use crate::run::testbed::external::discard_queues;
 use crate::run::testbed::servers::EXTERNAL_LIMIT;
 use crate::run::trial::remote::protocol::{Probed, Target};
@@ -56,26 +56,23 @@ impl Subjects {
 
 /// Describes the server at a value of `--at`, for `queuebench backends`.
 pub(super) async fn examine(at: &str) -> anyhow::Result<Vec<(String, String)>> {
-    let (server, external) = server_at(at).map_err(anyhow::Error::msg)?;
+    let (server, address) = named_server(at).map_err(anyhow::Error::msg)?;
+    let external = from_this_machine(server, &address).map_err(anyhow::Error::msg)?;
     rows::of_server(server, &external).await
 }
 
-/// Connects to each of a subject's servers. The address is the subject's own, else the runner's `--at`, else the one in
-/// this machine's environment. Fails if there is none.
+/// Connects to each of a subject's servers. The address is the subject's own, or else the runner's `--at`. Either may
+/// stand for a variable of this machine.
 async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec<Running>> {
     let mut servers = Vec::new();
     for Part { server, deployment, request, .. } in request.parts() {
         let Deployment { at, durability, .. } = deployment;
         let address = at.as_ref().or(addresses.get(server.name()));
-        let external =
-            address.and_then(|at| External::at_for(server, at)).or_else(|| External::from_env(server));
-        if external.is_none() {
-            let variable = server.address_variable().unwrap_or("address");
-            bail!("{server} has no address: give --at {server}=ADDRESS, or a Secret with {variable}");
-        }
+        let address = address.with_context(|| format!("{server} has no address: give --at {server}=ADDRESS"))?;
+        let external = from_this_machine(server, address).map_err(anyhow::Error::msg)?;
         let needs = request.with_client_settings(Needs::default());
         let options = StartOptions {
-            external,
+            external: Some(external),
             durability,
             time_limit: EXTERNAL_LIMIT,
             needs,

@@ -36,10 +36,7 @@ impl Servers {
     fn users_options(&self, backend: containers::Server) -> containers::StartOptions {
         let mut options = containers::StartOptions::from_env(backend);
         if let Some((_, address)) = self.given.iter().rfind(|(server, _)| *server == backend) {
-            options.external = Some(address.clone());
-        }
-        if !self.takes_external {
-            options.external = None;
+            options.external = containers::External::at_for(backend, address);
         }
         options
     }

@@ -66,13 +66,11 @@ impl Machines {
         for (path, limit) in &whole.files {
             self.unless_stopped(link.upload(path, *limit)).await?;
         }
-        let addresses = self.placement.addresses.iter();
         let command = Command {
             name: self.placement.name.clone(),
             runner_timeout: self.placement.runner_timeout,
             words: whole.words,
             current: std::env::current_dir().context("cannot read the current folder")?,
-            at: addresses.map(|(server, address)| format!("{server}={address}")).collect(),
             require: experiment.require.clone(),
             lines: experiment.command_lines().cloned().collect(),
             whereabouts: Whereabouts {

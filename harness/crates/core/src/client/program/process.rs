@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream, SelectAll};
 use parking_lot::Mutex;
+use queuebench_testcontainers::External;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::{OwnedWriteHalf, pipe};
 use tokio::net::{UnixListener, UnixStream};
@@ -101,6 +102,7 @@ impl Launcher {
             .stdin(Stdio::null())
             .stdout(writer.try_clone()?)
             .stderr(writer);
+        aim_at_our_server(&mut command, config);
         let output = pipe::Receiver::from_owned_fd(output.into())?;
         let (group, child) = Group::spawn(command)?;
         let tail = Arc::default();
@@ -296,5 +298,17 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
+    }
+}
+
+/// Many frameworks read variables like `REDIS_URL` by themselves, and the user's shell may have those of an application.
+fn aim_at_our_server(command: &mut Command, config: &ProgramConfig) {
+    let Some(server) = config.server() else { return };
+    for name in External::login_variables(server) {
+        command.env_remove(name);
+    }
+    if let Some(name) = server.address_variable() {
+        let first = config.address.split(',').next().unwrap_or_default();
+        command.env(name, server.client_url(first));
     }
 }

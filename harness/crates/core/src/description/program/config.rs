@@ -140,7 +140,7 @@ pub(in crate::description) fn configure(
     if Deployment::from_request(request).at.is_some() || endpoints.has_given() {
         return Err(source.refuse_key(
             &["server"],
-            "must be one that the run starts, but `at`, a flag or a variable gives its address; for a server of \
+            "must be one that the run starts, but `at` or --at gives its address; for a server of \
              your own, leave `server` out and pass the address in `settings`",
         ));
     }

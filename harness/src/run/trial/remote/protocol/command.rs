@@ -27,8 +27,6 @@ pub(crate) struct Command {
     pub(crate) words: Vec<OsString>,
     /// The runner's current folder.
     pub(crate) current: PathBuf,
-    /// The servers, as `--at` names them.
-    pub(crate) at: Vec<String>,
     pub(crate) require: Vec<String>,
     /// The command lines that repeat the run and its points from the runner.
     pub(crate) lines: Vec<String>,
