@@ -60,9 +60,7 @@ impl Subject {
         let kind: Backend = backend.parse()?;
         let mut servers = Vec::new();
         for &server in kind.server_kinds() {
-            servers.push(
-                start(server, StartOptions::from_env(server)).await?,
-            );
+            servers.push(start(server, StartOptions::from_env(server)).await?);
         }
         let config = if kind == Backend::Composite {
             let children =

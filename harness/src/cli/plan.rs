@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use queuebench_harness::profile::{Consumer, Profile};
 use queuebench_harness::subject::{Endpoints, SubjectRequest, configure_at};
+use queuebench_harness::units::Rate;
 use queuebench_testcontainers::{Needs, Running, StartOptions, start};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
@@ -15,7 +16,7 @@ use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::{ServerOptions, from_this_machine};
-use crate::run::experiment::{Remarks, Usage};
+use crate::run::experiment::{Remarks, Usage, modest_load, programs, targets};
 use crate::shard::ShardSpec;
 use crate::ui::{say, warn};
 
@@ -32,9 +33,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Plan {
     /// A backend, or a name under [subjects] of the profile
     subject: String,
-    /// A built-in profile or a file
-    #[arg(long, value_name = "NAME|FILE", default_value = "standard")]
-    profile: String,
+    /// A built-in profile or a file [default: steady]
+    #[arg(long, value_name = "NAME|FILE")]
+    profile: Option<String>,
+    /// Rate of every open phase, for all shards together [default: the profile's; without a profile, 100/s]
+    #[arg(long, value_name = "RATE")]
+    rate: Option<Rate>,
+    /// Allow the plugins and commands that the profile gives Kafka's client
+    #[arg(long)]
+    allow_programs: bool,
     #[command(flatten)]
     place: ServerFlags,
     /// Seed for payloads, keys and arrivals
@@ -44,7 +51,13 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let profile = Profile::load(&self.profile, warn)?;
+        let mut profile = Profile::load(self.profile.as_deref().unwrap_or("steady"), warn)?;
+        // Shards start no servers, so the default load is the one for servers of others.
+        let modest_rate = Rate::per_second(modest_load::RATE_PER_S);
+        let is_modest = self.profile.is_none() && self.rate.is_none();
+        if is_modest || self.rate.is_some() {
+            modest_load::set_rate(&mut profile, self.rate.unwrap_or(modest_rate))?;
+        }
         profile.check_files()?;
         let mut place = ServerOptions::default();
         self.place.fill(&mut place);
@@ -74,7 +87,11 @@ impl Plan {
             ))
             .into());
         }
-        let mut servers: Vec<Running> = Vec::new();
+        let code = programs::code(&request);
+        if !code.is_empty() && !self.allow_programs {
+            return Err(programs::refusal(programs::CODE_OF_PROFILE, &code).into());
+        }
+        let mut externals = Vec::new();
         for part in request.parts() {
             let server = part.server;
             let Some(address) = place.sources.address_of_part(&part) else {
@@ -82,8 +99,19 @@ impl Plan {
                     format!("shards start no servers: say where {server} runs, with --at {server}=ADDRESS");
                 return Err(Usage::new(message).into());
             };
+            externals.push(from_this_machine(server, address).map_err(Usage::new)?);
+        }
+        for line in targets::lines(std::slice::from_ref(&request), &place.sources, true) {
+            say(&line);
+        }
+        if is_modest {
+            say(&modest_load::line(modest_rate, "--rate"));
+        }
+        let mut servers: Vec<Running> = Vec::new();
+        for (part, external) in request.parts().into_iter().zip(externals) {
+            let server = part.server;
             let options = StartOptions {
-                external: Some(from_this_machine(server, address).map_err(Usage::new)?),
+                external: Some(external),
                 time_limit: RESPONSE_TIMEOUT,
                 needs: part.request.with_client_settings(Needs::default()),
                 ..StartOptions::from_env(server)

@@ -19,7 +19,7 @@ use crate::exit::Exit;
 use crate::merge::Merged;
 use crate::metrics::{Endpoint, parse_address};
 use crate::program::runtime;
-use crate::run::experiment::{Usage, quoted};
+use crate::run::experiment::{Usage, quoted, targets};
 use crate::shard::{self, Coordination, Input, ShardSpec};
 
 /// One shard of one trial.
@@ -66,6 +66,8 @@ impl Shard {
         if self.with_parent {
             // The file may hold passwords, and a killed run leaves its folder behind.
             std::fs::remove_file(&self.spec).context("cannot remove the specification")?;
+        } else if let Some(line) = targets::line_of_client(&spec.config) {
+            crate::ui::say(&line);
         }
         // Signals need a runtime that lives as long as the trial.
         let runtime = runtime()?;

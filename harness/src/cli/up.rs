@@ -6,9 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 use queuebench_harness::subject::BackendName;
-use queuebench_testcontainers::{
-    Extension, Needs, Running, Server, StartOptions, start, start_cluster,
-};
+use queuebench_testcontainers::{Extension, Needs, Running, Server, StartOptions, start, start_cluster};
 
 use super::flags::{DurabilityArg, ViaArg};
 use super::{print, stop_on_signal};

@@ -11,7 +11,7 @@
 //! | `room` `scenario` `gates` `gate_options` `servers` `targets` `placement` | Describe the machines, servers, faults and gates. |
 //! | `key` `key_flags` `assignment` `load` `caller` | Say what the user changes in the profile. |
 //! | `probe` `curve` `workers` `point` | Describe a point, which is one complete load, and the loads that follow from it. |
-//! | `systems` `faults` `platform` `checks` `standard` | Fit a load to its subjects, and refuse one that cannot run. |
+//! | `systems` `faults` `platform` `checks` `standard` `modest_load` | Fit a load to its subjects, and refuse one that cannot run. |
 //! | `builder` `set` `sweep` `question` | Build the points, and add what is asked about each. |
 //! | `folder_profile` | Writes the profile that repeats a run. |
 //! | `draft` `compare` `pipeline` `capacity` `service` | Choose the subjects and the profile, for each kind of run. |
@@ -37,6 +37,7 @@ mod key;
 pub(crate) mod key_flags;
 pub(crate) mod load;
 mod machines;
+pub(crate) mod modest_load;
 pub(crate) mod pipeline;
 pub(crate) mod placement;
 mod platform;

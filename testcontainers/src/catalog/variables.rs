@@ -157,7 +157,9 @@ mod tests {
     fn an_address_may_stand_only_for_the_variable_of_its_server() {
         assert_eq!(Server::Nats.check_written_address("$NATS_URL"), Ok(()));
         assert!(Server::Nats.check_written_address("$HOME").unwrap_err().ends_with("$NATS_URL"));
-        assert!(External::at("$NATS_URL").check(Server::Nats).unwrap_err().starts_with("NATS_URL is not set"));
+        assert!(
+            External::at("$NATS_URL").check(Server::Nats).unwrap_err().starts_with("NATS_URL is not set")
+        );
     }
 
     #[test]

@@ -49,7 +49,8 @@ pub(crate) struct RunFlags {
     /// Print the plan and start nothing; with `--on kubernetes`, print the Job
     #[arg(long)]
     dry_run: bool,
-    /// Allow what can run commands: `backend = "program"`, a `server_file`, and text in `server_settings`
+    /// Allow what can run code: a profile's `program`, `image`, `backend = "program"` or plugin of Kafka's client, a
+    /// `server_file`, and text in `server_settings`
     #[arg(long)]
     allow_programs: bool,
     /// How servers may be started

@@ -26,8 +26,6 @@ pub(super) struct PointBuilder<'a> {
     /// An empty run if there is no baseline.
     pub(super) baseline: Run,
     pub(super) sources: &'a Sources,
-    /// Whether the pods of `--on` may know addresses of servers that this machine lacks.
-    pub(super) may_have_addresses_in_pods: bool,
 }
 
 impl PointBuilder<'_> {
@@ -46,7 +44,7 @@ impl PointBuilder<'_> {
 
     /// Checks that this machine and the point's subjects can run its load.
     pub(super) fn check(&self, point: &Point, remarks: Remarks<'_>) -> anyhow::Result<()> {
-        checks::check_point(point, self.sources, self.may_have_addresses_in_pods, remarks)
+        checks::check_point(point, self.sources, remarks)
     }
 
     /// Builds a point without checking its profile. It applies the flags, then the keys of `--set`, then the `swept`

@@ -48,16 +48,12 @@ pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'
 pub(super) fn check_point(
     Point { profile, subjects, .. }: &Point,
     sources: &Sources,
-    may_have_addresses_in_pods: bool,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
     faults::check(profile, subjects, sources.via)?;
     check_users(profile, subjects)?;
     check_given_servers(sources, subjects)?;
-    // With `--on kubernetes`, a broker's address may be in the pods' variables, which cannot be read from here.
-    if !may_have_addresses_in_pods {
-        check_brokers_of_services(sources, subjects)?;
-    }
+    check_brokers_of_services(sources, subjects)?;
     // Checks the profile's payload and trace files, which also gives the size of the largest message.
     let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
     check_settings(profile, subjects, longest, &|server| sources.is_external(server), remarks)?;

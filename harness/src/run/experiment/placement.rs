@@ -242,11 +242,6 @@ impl PlacementOptions {
             warning: None,
         }
     }
-
-    /// Whether a server's address may be among the pods' variables, which the runner cannot read.
-    pub(super) fn may_have_addresses_in_pods(&self) -> bool {
-        self.whereabouts.is_none() && (!self.secret.is_empty() || self.pod_template.is_some())
-    }
 }
 
 /// Returns what `--dry-run` prints about the machines: the Job's manifest, or the host of each shard.

@@ -1,16 +1,24 @@
 //! Lists the commands that a run would execute, and refuses them without the user's consent.
 //!
-//! A profile can name commands, and so can a server's configuration. Both need `--allow-programs`. The keys `program`
-//! and `image` were released without that need, so they are only printed.
+//! People share profiles, so all that a profile or a server's configuration can execute needs `--allow-programs`. A
+//! program, an image or a plugin that the user names with `--set` or `--sweep` is only printed.
 
 use indexmap::IndexSet;
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::program::ProgramConfig;
 use queuebench_harness::subject::{ClientSettings, Deployment, Endpoints, SubjectRequest, configure_at};
+use queuebench_testcontainers::Server;
 
+use super::point::Point;
 use super::resolved::Experiment;
 use super::secrets;
 use super::usage::Usage;
+
+pub(crate) const CODE_OF_PROFILE: &str =
+    "the profile names code that would run with your rights; if you trust it";
+/// How the properties begin with which librdkafka loads a library, or builds the shell command for Kerberos.
+const KAFKA_PROPERTIES_WITH_CODE: [&str; 4] =
+    ["plugin.library.paths", "sasl.kerberos.", "ssl.engine.", "ssl.providers"];
 
 /// Returns lines that show all that the subjects and their servers run. Control characters are escaped, so that a
 /// profile cannot hide a part of a command.
@@ -40,20 +48,63 @@ fn needs_consent(subject: &SubjectRequest) -> bool {
         || subject.children().iter().any(needs_consent)
 }
 
+/// Returns a line for each program, image and plugin that the subject or one of its children names.
+pub(crate) fn code(subject: &SubjectRequest) -> Vec<String> {
+    let name = subject.name.escape_debug();
+    let mut lines: Vec<String> = own_code(subject).iter().map(|fact| format!("{name} {fact}")).collect();
+    for child in subject.children() {
+        lines.extend(code(&child).iter().map(|line| format!("in {name}, {line}")));
+    }
+    lines
+}
+
+/// Whether a point still has some of the code that the subjects `of_profile` name, before any flag has changed them.
+pub(super) fn has_code_of_profile(of_profile: &[SubjectRequest], points: &[Point]) -> bool {
+    let named: Vec<String> = of_profile.iter().flat_map(code).collect();
+    points.iter().flat_map(|point| &point.subjects).flat_map(code).any(|line| named.contains(&line))
+}
+
+/// Describes each program, image and plugin in the subject's own table.
+fn own_code(subject: &SubjectRequest) -> Vec<String> {
+    let Deployment { image, program, .. } = Deployment::from_request(subject);
+    let mut facts = Vec::new();
+    if let Some(image) = image {
+        facts.push(format!("runs the image {image:?}"));
+    }
+    if let Some(program) = program {
+        facts.push(format!("runs the program {program:?}"));
+    }
+    if subject.backend.server_kinds() == [Server::Kafka]
+        && let Some(toml::Value::Table(properties)) = subject.overrides.get("properties")
+    {
+        for (key, value) in properties {
+            if KAFKA_PROPERTIES_WITH_CODE.iter().any(|start| key.starts_with(start)) {
+                let value = secrets::masked(value.as_str().unwrap_or_default());
+                facts.push(format!("gives its client {} = {value:?}", key.escape_debug()));
+            }
+        }
+    }
+    facts
+}
+
 /// Refuses a run that can run commands, and lists them. Call it if the user has not given `--allow-programs`.
 pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     let mut subjects = experiment.points.iter().flat_map(|point| &point.subjects);
     let danger = if experiment.subjects.iter().any(|subject| subject.backend.traits().runs_commands) {
         format!("profile {} runs commands with your rights; if you trust them", experiment.profile.name)
+    } else if experiment.has_code_of_profile {
+        CODE_OF_PROFILE.to_owned()
     } else if subjects.any(needs_consent) {
         "a server's configuration can run commands with your rights; if you trust this one".to_owned()
     } else {
         return Ok(());
     };
-    Err(Usage::new(format!(
-        "{danger}, add --allow-programs\n  {}",
-        Vec::from_iter(of_experiment(experiment)).join("\n  ")
-    )))
+    Err(refusal(&danger, &Vec::from_iter(of_experiment(experiment))))
+}
+
+/// The error that asks for `--allow-programs` because of `danger`, and lists what would run.
+pub(crate) fn refusal(danger: &str, lines: &[String]) -> Usage {
+    Usage::new(format!("{danger}, add --allow-programs\n  {}", lines.join("\n  ")))
 }
 
 /// Returns the line that shows the command of a subject that is a program. Returns `None` for any other subject, and if
@@ -74,14 +125,7 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
         let lines = subject.children().into_iter().flat_map(|child| of_server(&child));
         return lines.map(|line| format!("in {}, {line}", subject.name.escape_debug())).collect();
     }
-    let Deployment { image, program, .. } = Deployment::from_request(subject);
-    let mut facts = Vec::new();
-    if let Some(image) = image {
-        facts.push(format!("runs the image {image:?}"));
-    }
-    if let Some(program) = program {
-        facts.push(format!("runs the program {program:?}"));
-    }
+    let mut facts = own_code(subject);
     facts.extend(configuration(subject));
     if let Ok(Some(settings)) = subject.server_settings() {
         if let Some(file) = settings.companion() {

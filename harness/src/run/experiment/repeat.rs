@@ -13,6 +13,8 @@ use super::folder_profile::Repeat;
 use super::gate_options::needs_baseline;
 use super::key::is_key_of_fault;
 use super::key_flags::{KeyFlag, Scope, trials_word};
+use super::point::Point;
+use super::programs;
 use super::request::Request;
 use super::servers::Sources;
 
@@ -144,8 +146,12 @@ fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
 }
 
 /// The commands that repeat the run from the profiles in its folder.
-pub(super) fn in_folder(draft: &Draft, settled: &Flags) -> Repeat {
+pub(super) fn in_folder(draft: &Draft, settled: &Flags, points: &[Point]) -> Repeat {
     let mut flags = settled.clone();
+    // A program that `--set` or `--sweep` names is then in a profile, where it needs the flag.
+    if points.iter().flat_map(|point| &point.subjects).any(|subject| !programs::code(subject).is_empty()) {
+        flags.add("allow-programs", []);
+    }
     // As flags, `--trials` and `--duration` turn off the soak test of an objective. The folder's profile holds their
     // values but has no such effect, so the command needs `--hold 0s`.
     let has_own_length = flags.has("trials") || flags.has("duration");

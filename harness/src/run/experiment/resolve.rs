@@ -3,10 +3,12 @@
 //! A *draft* is the subjects, or systems under test, and the profile before the flags of the load change them. A
 //! *point* is one complete load: a sweep has several, and any other run has one.
 
+use std::cell::RefCell;
 use std::path::PathBuf;
 
 use queuebench_harness::profile::{Profile, RateShape, builtin};
 use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::units::Rate;
 use queuebench_model::AUTO;
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{Axis, label};
@@ -23,16 +25,34 @@ use super::request::{Kind, Request};
 use super::resolved::{Experiment, Isolation};
 use super::usage::{Remarks, Usage};
 use super::{
-    capacity, checks, compare, faults, machines, pipeline, platform, repeat, service, set, standard, sweep,
-    systems,
+    capacity, checks, compare, faults, machines, modest_load, pipeline, platform, programs, repeat, service,
+    set, standard, sweep, systems, targets,
 };
 
 impl Request {
     /// Turns the request into an experiment: reads the profile, builds the points, and words the commands that repeat
     /// the run. It checks everything that can be checked without a server.
-    pub(crate) fn resolve(mut self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
+    pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
+        // The first line names the servers of others, which are known only at the end. So the other remarks wait.
+        let waiting = RefCell::new(Vec::new());
+        let is_sent_from_here = self.placement.sends_load_from_here();
+        let resolved = self.into_experiment(Remarks(&|line| waiting.borrow_mut().push(line.to_owned())));
+        if let Ok(experiment) = &resolved {
+            let subjects = Vec::from_iter(experiment.points.iter().flat_map(|point| point.subjects.clone()));
+            for line in targets::lines(&subjects, &experiment.sources, is_sent_from_here) {
+                remarks.say(&line);
+            }
+        }
+        for line in waiting.into_inner() {
+            remarks.say(&line);
+        }
+        resolved
+    }
+
+    fn into_experiment(mut self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
         self.load.take_flags_from_set()?;
         self.refuse_needless_options()?;
+        self.spare_foreign_servers(remarks)?;
         let mut draft = self.draft(remarks)?;
         let mut gates = self.read_gates(&draft)?;
         self.fit(&mut draft, &mut gates, remarks)?;
@@ -71,7 +91,8 @@ impl Request {
 
         let mut experiment = Experiment {
             command: command + &sweep_flags(&axes, &all_values),
-            repeat: repeat::in_folder(&draft, &flags),
+            repeat: repeat::in_folder(&draft, &flags, &points),
+            has_code_of_profile: programs::has_code_of_profile(&draft.subjects, &points),
             name: self.name,
             compared: draft.compared.to_owned(),
             task: draft.task,
@@ -119,6 +140,37 @@ impl Request {
             };
             Some(problem)
         })
+    }
+
+    /// Keeps a load that the user has not named from going at top speed to a server that is not ours.
+    fn spare_foreign_servers(&mut self, remarks: Remarks<'_>) -> anyhow::Result<()> {
+        let is_comparison =
+            matches!(self.kind, Kind::Queues | Kind::Pipeline | Kind::Stores | Kind::Functions);
+        let seeks_limit = self.question.curve == Some(true) || self.question.headroom.is_some();
+        if !is_comparison || seeks_limit || self.profile.is_some() || self.load.has("rate") {
+            return Ok(());
+        }
+        let Draft { profile, subjects, .. } = self.draft(Remarks::IGNORED)?;
+        if self.servers.at.is_empty() && !modest_load::reaches_foreign_server(&self.load, profile, subjects) {
+            return Ok(());
+        }
+        if self.load.swept_keys().contains(&"rate") {
+            // The full profiles of these kinds have closed phases, which no rate slows down.
+            if self.kind == Kind::Stores {
+                self.profile = Some("kv-steady".to_owned());
+            } else if self.kind == Kind::Pipeline && self.pipeline.soak.is_none() {
+                self.profile = Some("pipeline-steady".to_owned());
+            }
+        } else if !modest_load::is_speed_given(&self.load) {
+            // A rate selects the steady profile, whose workers may need a lower one.
+            self.load.assign(modest_load::as_flag(Rate::per_second(modest_load::RATE_PER_S)));
+            let steady = self.draft(Remarks::IGNORED)?.profile;
+            let rate = modest_load::rate(&self.load, steady);
+            self.load.assign(modest_load::as_flag(rate));
+            let way = if self.caller.is_some() { ".rate() or --rate" } else { "--rate" };
+            remarks.say(&modest_load::line(rate, way));
+        }
+        Ok(())
     }
 
     /// Chooses the subjects and the profile, as the kind of run wants them.
@@ -304,7 +356,6 @@ impl Request {
             caller: self.caller.as_ref(),
             baseline: gates.baseline.as_ref().map(Run::decode).unwrap_or_default(),
             sources: &self.servers.sources,
-            may_have_addresses_in_pods: self.placement.may_have_addresses_in_pods(),
         }
     }
 

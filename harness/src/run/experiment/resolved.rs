@@ -46,6 +46,8 @@ pub(crate) struct Experiment {
     pub(crate) data_dir: Option<PathBuf>,
     /// Whether the user has allowed what can run commands.
     pub(crate) allow_programs: bool,
+    /// Whether the profile, and not the command, names a program, an image or a plugin that the run would execute.
+    pub(crate) has_code_of_profile: bool,
     pub(crate) isolation: Isolation,
     /// Present if the shards run on other machines.
     pub(crate) placement: Option<Placement>,

@@ -102,7 +102,9 @@ impl ServerOptions {
         for subject in subjects {
             if self.allow_harm {
                 subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
-            } else if Deployment::allows_harm(subject) || subject.children().iter().any(Deployment::allows_harm) {
+            } else if Deployment::allows_harm(subject)
+                || subject.children().iter().any(Deployment::allows_harm)
+            {
                 return Err(Usage::new(format!(
                     "the profile gives {} `allow_harm = true`, and a profile cannot allow that; take the key out, or add \
                      --allow-harm if the data of others may be harmed",
@@ -128,7 +130,9 @@ impl ServerOptions {
                 subject.overrides.insert("at".to_owned(), address.into());
                 continue;
             }
-            self.sources.given.push(named_server(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?);
+            self.sources
+                .given
+                .push(named_server(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?);
         }
         Ok(())
     }
@@ -242,7 +246,8 @@ fn address_in_variable_of(subject: &SubjectRequest) -> Result<String, Usage> {
 /// Parses a value of `--at`, like `nats=nats://10.0.0.1:4222`, into the kind of server and its checked address. That
 /// of a plain `nats` is `$NATS_URL`, which only the machine that connects replaces by its value.
 pub(crate) fn named_server(text: &str) -> Result<(Server, String), String> {
-    const WANTED: &str = "want a server and its address, like nats=host:4222, or `nats` alone for the one in NATS_URL";
+    const WANTED: &str =
+        "want a server and its address, like nats=host:4222, or `nats` alone for the one in NATS_URL";
     let (name, address) = split_at(text);
     // An alias like `pg` stands for its backend.
     let name = name.parse::<Backend>().map_or(name, |backend| backend.name());

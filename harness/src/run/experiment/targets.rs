@@ -3,12 +3,21 @@
 use indexmap::IndexSet;
 use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_testcontainers::{External, Server};
+use serde_json::Value;
 
 use super::servers::Sources;
 
-/// The first line of a run, which names each server of the subjects that the run does not start. `None` if there is
-/// none. `is_sent_from_here` says whether this machine sends the load, and so has the variables that count.
-pub(crate) fn line_of_foreign_servers(
+/// The lines with which a run begins. `is_sent_from_here` says whether this machine sends the load, and so has the
+/// variables that count.
+pub(crate) fn lines(subjects: &[SubjectRequest], sources: &Sources, is_sent_from_here: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    lines.extend(line_of_foreign_servers(subjects, sources, is_sent_from_here));
+    lines.extend(line_of_unused_variables(&started_despite_variable(subjects, sources)));
+    lines
+}
+
+/// The line that names each server of the subjects that the run does not start. `None` if there is none.
+fn line_of_foreign_servers(
     subjects: &[SubjectRequest],
     sources: &Sources,
     is_sent_from_here: bool,
@@ -31,8 +40,32 @@ pub(crate) fn line_of_foreign_servers(
     line_of(&Vec::from_iter(servers))
 }
 
+/// The line that names the servers in the settings of a shard's client. `None` if they have no address.
+pub(crate) fn line_of_client(settings: &Value) -> Option<String> {
+    line_of(&servers_of_client(settings))
+}
+
+/// Finds the table of each built-in client at any depth, as a composite or a service has them within its own.
+fn servers_of_client(settings: &Value) -> Vec<String> {
+    let mut servers = Vec::new();
+    for server in Server::ALL {
+        let addresses: Vec<&str> = match &settings[server.name()][Deployment::address_setting(server)] {
+            Value::String(address) => vec![address.as_str()],
+            Value::Array(items) => items.iter().filter_map(Value::as_str).collect(),
+            _ => continue,
+        };
+        servers.push(format!("{server} at {}", External::at(addresses.join(",")).shown()));
+    }
+    match settings {
+        Value::Object(table) => servers.extend(table.values().flat_map(servers_of_client)),
+        Value::Array(items) => servers.extend(items.iter().flat_map(servers_of_client)),
+        _ => {}
+    }
+    servers
+}
+
 /// The line that names these servers, each like `nats at host:4222`. `None` if there are none.
-pub(crate) fn line_of(servers: &[String]) -> Option<String> {
+fn line_of(servers: &[String]) -> Option<String> {
     if servers.is_empty() {
         return None;
     }
@@ -41,8 +74,13 @@ pub(crate) fn line_of(servers: &[String]) -> Option<String> {
     Some(format!("the load goes to {list}, which queuebench did not start"))
 }
 
+/// Whether the run does not start one of the subject's servers.
+pub(super) fn has_foreign_server(subject: &SubjectRequest, sources: &Sources) -> bool {
+    has_unknown_server(subject) || subject.parts().iter().any(|part| sources.address_of_part(part).is_some())
+}
+
 /// Whether the subject is a user's client or program that goes to a server of its own choice.
-pub(super) fn has_unknown_server(subject: &SubjectRequest) -> bool {
+fn has_unknown_server(subject: &SubjectRequest) -> bool {
     // A test's function may have no server at all, and the test's code says what it calls.
     subject.backend.finds_own_server() && !subject.backend.traits().is_test_code
 }
@@ -58,7 +96,7 @@ fn describe(server: Server, address: &str, is_sent_from_here: bool) -> String {
 }
 
 /// The kinds of server that the run starts for these subjects, without those for which it also reads the variable.
-pub(super) fn started_despite_variable(subjects: &[SubjectRequest], sources: &Sources) -> Vec<Server> {
+fn started_despite_variable(subjects: &[SubjectRequest], sources: &Sources) -> Vec<Server> {
     let mut started = IndexSet::new();
     let mut from_variable = Vec::new();
     for part in subjects.iter().flat_map(SubjectRequest::parts) {

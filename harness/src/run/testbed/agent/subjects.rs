@@ -68,7 +68,8 @@ async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec
     for Part { server, deployment, request, .. } in request.parts() {
         let Deployment { at, durability, .. } = deployment;
         let address = at.as_ref().or(addresses.get(server.name()));
-        let address = address.with_context(|| format!("{server} has no address: give --at {server}=ADDRESS"))?;
+        let address =
+            address.with_context(|| format!("{server} has no address: give --at {server}=ADDRESS"))?;
         let external = from_this_machine(server, address).map_err(anyhow::Error::msg)?;
         let needs = request.with_client_settings(Needs::default());
         let options = StartOptions {

@@ -24,7 +24,9 @@ impl Deployment {
 /// The setting in which this backend's client has its address. `None` unless that is a built-in client of one server.
 pub(in crate::description) fn setting_of_client(backend: Backend) -> Option<&'static str> {
     match (backend.family(), backend.server_kinds()) {
-        (Family::Queue | Family::Service | Family::Store, &[server]) => Some(Deployment::address_setting(server)),
+        (Family::Queue | Family::Service | Family::Store, &[server]) => {
+            Some(Deployment::address_setting(server))
+        }
         _ => None,
     }
 }
@@ -57,7 +59,9 @@ pub(super) fn check_setting_of_client(source: Source<'_>) -> Result<(), Settings
     let Some(address) = read(value) else {
         return Err(source.refuse_key(&[key], "want an address, or a list of addresses"));
     };
-    backend.server_kinds()[0].check_written_address(&address).map_err(|reason| source.refuse_key(&[key], reason))
+    backend.server_kinds()[0]
+        .check_written_address(&address)
+        .map_err(|reason| source.refuse_key(&[key], reason))
 }
 
 #[cfg(test)]

@@ -79,8 +79,7 @@ pub(in crate::description) fn check(source: Source<'_>, is_given: bool) -> Resul
             return Err(source.refuse_key(&[key], reason));
         }
         if is_given {
-            let reason =
-                "is for a server that the run starts, but `at` or --at gives its address";
+            let reason = "is for a server that the run starts, but `at` or --at gives its address";
             return Err(source.refuse_key(&[key], reason));
         }
         read(key, value, &mut ServerSetup::default()).map_err(|reason| source.refuse_key(&[key], reason))?;
