@@ -37,3 +37,17 @@ fn a_method_without_a_flag_sets_its_key() {
     assert_eq!(consumer.max_attempts, 3);
     assert_eq!(consumer.backoff.0, Duration::from_millis(10));
 }
+
+#[test]
+fn a_server_of_others_gets_a_modest_rate() {
+    let command = resolve(&LoadTest::new("guest").at("redis=127.0.0.1:1")).command;
+    assert!(command.contains("--rate 100/s") && command.contains("--at redis=127.0.0.1:1"), "{command}");
+}
+
+#[test]
+fn a_program_that_the_test_names_needs_consent_only_in_the_profile_of_its_folder() {
+    let test = LoadTest::new("mine").backends(["redis"]).flags(["--set", "redis.program=./mine"]);
+    let experiment = resolve(&test);
+    crate::run::refuse_what_cannot_start(&experiment).unwrap();
+    assert!(experiment.repeat.point.contains("--allow-programs"), "{}", experiment.repeat.point);
+}

@@ -209,7 +209,7 @@ fn long_check_a_run_is_fetched_whole_after_its_runner_was_away_for_five_minutes(
     let namespace = Namespace::create("20s");
     let address = namespace.kubectl("get pod nats -o jsonpath={.status.podIP}");
     namespace.kubectl(&format!("create secret generic address --from-literal NATS_URL={address}:4222"));
-    let run = namespace.begin_with("--backends nats --secret address");
+    let run = namespace.begin_with("--backends nats --at nats --secret address");
     poll("the load begins", || namespace.streams().have_load());
     signal(run.id(), Signal::STOP);
     std::thread::sleep(Duration::from_secs(300));

@@ -38,6 +38,7 @@ mod ssh;
 mod stores;
 mod sweeps;
 mod systems;
+mod targets;
 mod terminal;
 mod traces;
 mod upgrades;
@@ -375,8 +376,6 @@ fn messages_that_a_subject_does_not_take_are_refused_before_anything_starts() {
         ("pipeline", "memory", "pipeline-memory takes at most 700KiB"),
     ] {
         let run = command(dir.path(), &["compare", what, "--backends", backends, "--profile", "quick.toml"])
-            .env_remove("NATS_URL")
-            .env_remove("KAFKA_BROKERS")
             .output()
             .expect("the program starts");
         assert_fails(&run, 2, wants);
@@ -392,8 +391,12 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
         command(dir.path(), &["compare", "queues", "--backends", backends, "--profile", "quick.toml"])
             .args(["--trials", "1"])
             .args(require)
-            // Nothing listens on this port, and a given address takes precedence over starting a server.
-            .env("NATS_URL", "nats://me:secret@127.0.0.1:1")
+            // Nothing listens on this port.
+            .args(if backends.contains("nats") {
+                &["--at", "nats=nats://me:secret@127.0.0.1:1"][..]
+            } else {
+                &[]
+            })
             .env("CARGO", "cargo")
             .output()
             .expect("the program starts")

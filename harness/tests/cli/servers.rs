@@ -208,8 +208,6 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
         .env("HOME", dir.path())
         .env("XDG_CACHE_HOME", dir.path())
         .env("DOCKER_HOST", "tcp://127.0.0.1:1")
-        .env_remove("NATS_URL")
-        .env_remove("KAFKA_BROKERS")
         .output()
         .expect("the program starts");
     let ways: Value = serde_json::from_slice(&closed.stdout).expect("nothing but JSON");
@@ -288,7 +286,7 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
     let dir = with_profile(super::QUICK);
     let plan = |address: &[&str]| {
         let arguments = [&["plan", "nats", "--profile", "quick.toml"][..], address].concat();
-        command(dir.path(), &arguments).env_remove("NATS_URL").output().expect("it starts")
+        command(dir.path(), &arguments).env("NATS_URL", "127.0.0.1:1").output().expect("it starts")
     };
     assert_fails(&plan(&[]), 2, "--at nats=ADDRESS");
     assert_eq!(plan(&["--at", "nats=127.0.0.1:1"]).status.code(), Some(5), "nobody listens there");
@@ -336,7 +334,7 @@ fn credentials_in_an_address_are_used_and_not_stored() {
     // The pipeline run passes the address to another process, which reads the credentials from it.
     let runs = ["queues", "pipeline"].map(|compared| {
         command(dir.path(), &["compare", compared, "--backends", "nats", "--profile", "quick.toml"])
-            .args(["--trials", "1", "--require", "nats"])
+            .args(["--trials", "1", "--require", "nats", "--at", "nats"])
             .env("NATS_URL", format!("nats://me:hunter%402@127.0.0.1:{port}"))
             .output()
             .expect("the program starts")

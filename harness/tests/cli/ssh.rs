@@ -228,7 +228,13 @@ fn wrong_options_are_refused_and_a_dry_run_prints_the_job() {
     ] {
         assert_fails(&run(options), 2, wanted);
     }
-    assert_exit(&run("redis --on kubernetes --image x --secret with-the-address"), 0);
+    let with_secret = "redis --on kubernetes --image x --secret with-the-address";
+    assert_fails(&run(with_secret), 2, "`--at redis`");
+    assert_fails(
+        &run(&format!("{with_secret} --at redis")),
+        0,
+        "that REDIS_URL names on the machines of --on",
+    );
     let line = "compare queues --backends redis --at redis=127.0.0.1:1 --on ssh:a --dry-run";
     let with_password = super::command(dir.path(), &words(line)).env("REDIS_PASSWORD", "hunter2").output();
     assert_fails(&with_password.unwrap(), 0, "--on does not send REDIS_PASSWORD. ");
