@@ -127,11 +127,11 @@ impl Ledger {
         let receipts = Receipts::in_ledger(self);
         for group in 0..groups {
             for (&id, producer) in &self.producers {
-                let (seen, duplicates) = receipts.joined([group], id);
-                duplicated += duplicates;
-                received += seen.len();
-                lost += producer.acknowledged().len_without(&seen);
-                resurrected += producer.rejected().len_in(&seen);
+                let of_group = receipts.joined([group], id);
+                duplicated += of_group.duplicates;
+                received += of_group.seen.len();
+                lost += producer.acknowledged().len_without(&of_group.seen);
+                resurrected += producer.rejected().len_in(&of_group.seen);
             }
         }
         Delivery {
@@ -236,7 +236,7 @@ impl Ledger {
         let receipts = Receipts::in_ledger(self);
         let mut missing = 0;
         for (&id, producer) in &self.producers {
-            let (received, _duplicates) = receipts.joined(0..groups, id);
+            let received = receipts.joined(0..groups, id).seen;
             missing += producer.acknowledged().len_without(&received);
         }
         missing

@@ -51,7 +51,7 @@ pub enum OperationStatus {
 pub struct Operation {
     /// Which phase, from 0.
     pub phase: usize,
-    /// Place in the phase's plan of this shard; two workers never get the same.
+    /// Its number in the phase's plan of this shard; two workers never get the same.
     pub slot: u64,
     /// The worker's lane that runs it, from 0; a lane runs one operation at a time.
     pub lane: u32,

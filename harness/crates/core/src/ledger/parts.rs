@@ -42,25 +42,30 @@ const GRADES: [Grade; 2] = [
     Grade { factor: 30.0, margin_us: 500e3, least_chance: 0.002 },
 ];
 
-/// A topic and a group, each counted from 0. One that is absent means all.
-type Place = (Option<u16>, Option<u16>);
+/// Names a part by its topic and its group, each counted from 0. One that is absent means all.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct PartId {
+    topic: Option<u16>,
+    group: Option<u16>,
+}
 
 impl Ledger {
     /// Gives each measured phase the figures of its groups and topics.
     pub fn add_parts(&self, trial: &mut Trial) {
         for (index, phase) in trial.phases.iter_mut().enumerate() {
-            let delivered = self
-                .consumers
-                .iter()
-                .map(|consumer| ((Some(consumer.topic()), Some(consumer.group())), &consumer.latencies));
-            let answered =
-                self.producers.values().map(|producer| ((Some(producer.topic), None), &producer.latencies));
+            let delivered = self.consumers.iter().map(|consumer| {
+                (PartId { topic: Some(consumer.topic()), group: Some(consumer.group()) }, &consumer.latencies)
+            });
+            let answered = self
+                .producers
+                .values()
+                .map(|producer| (PartId { topic: Some(producer.topic), group: None }, &producer.latencies));
             // A closed phase runs at top speed. There the groups race each other and some always lose, so none is
             // blamed.
             let is_judged = phase.model == Model::Open;
             phase.breakdowns = [
-                breakdowns(&of_phase(delivered, index), Until::Consumed, is_judged),
-                breakdowns(&of_phase(answered, index), Until::Answered, is_judged),
+                breakdowns(&clients_in_phase(delivered, index), Until::Consumed, is_judged),
+                breakdowns(&clients_in_phase(answered, index), Until::Answered, is_judged),
             ]
             .concat();
         }
@@ -78,16 +83,16 @@ impl Ledger {
 }
 
 /// Picks each client's latencies in `phase`, and leaves out the clients that have none.
-fn of_phase<'a>(
-    clients: impl Iterator<Item = (Place, &'a Latencies)>,
+fn clients_in_phase<'a>(
+    clients: impl Iterator<Item = (PartId, &'a Latencies)>,
     phase: usize,
-) -> Vec<(Place, &'a PhaseLatencies)> {
+) -> Vec<(PartId, &'a PhaseLatencies)> {
     let mut found = Vec::new();
-    for (place, latencies) in clients {
+    for (part, latencies) in clients {
         if let Some(in_phase) = latencies.phases.get(phase)
             && !in_phase.slices.is_empty()
         {
-            found.push((place, in_phase));
+            found.push((part, in_phase));
         }
     }
     found
@@ -95,9 +100,9 @@ fn of_phase<'a>(
 
 /// Returns one breakdown by group and one by topic, each only if there are several groups or topics. `until` says which
 /// latency the clients measured. Unless `is_judged`, no part is marked as standing out.
-fn breakdowns(clients: &[(Place, &PhaseLatencies)], until: Until, is_judged: bool) -> Vec<Breakdown> {
-    let groups = join_into_parts(clients, |(_, group)| (None, group));
-    let topics = join_into_parts(clients, |(topic, _)| (topic, None));
+fn breakdowns(clients: &[(PartId, &PhaseLatencies)], until: Until, is_judged: bool) -> Vec<Breakdown> {
+    let groups = join_into_parts(clients, |part| PartId { topic: None, ..part });
+    let topics = join_into_parts(clients, |part| PartId { group: None, ..part });
     let mut all = Vec::new();
     all.extend(breakdown(&groups, until, is_judged, 1));
     // A topic's latencies have each message once for every group.
@@ -105,7 +110,7 @@ fn breakdowns(clients: &[(Place, &PhaseLatencies)], until: Until, is_judged: boo
     // One slow group of one topic may vanish in both sums. Such pairs are listed only if no whole group or topic stands
     // out.
     if all.len() == 2 && all.iter().all(|found| found.standing_out == 0) {
-        let pairs = join_into_parts(clients, |place| place);
+        let pairs = join_into_parts(clients, |part| part);
         if let Some(mut by_pair) = breakdown(&pairs, until, is_judged, 1)
             && by_pair.standing_out > 0
         {
@@ -118,12 +123,12 @@ fn breakdowns(clients: &[(Place, &PhaseLatencies)], until: Until, is_judged: boo
 
 /// Adds up the latencies of the clients for which `part_of` names the same part.
 fn join_into_parts(
-    clients: &[(Place, &PhaseLatencies)],
-    part_of: fn(Place) -> Place,
-) -> BTreeMap<Place, PhaseLatencies> {
-    let mut parts = BTreeMap::<Place, PhaseLatencies>::new();
-    for (place, latencies) in clients {
-        parts.entry(part_of(*place)).or_default().absorb(latencies);
+    clients: &[(PartId, &PhaseLatencies)],
+    part_of: fn(PartId) -> PartId,
+) -> BTreeMap<PartId, PhaseLatencies> {
+    let mut parts = BTreeMap::<PartId, PhaseLatencies>::new();
+    for (part, latencies) in clients {
+        parts.entry(part_of(*part)).or_default().absorb(latencies);
     }
     parts
 }
@@ -133,7 +138,7 @@ fn join_into_parts(
 /// Unless `is_judged`, no part is marked as standing out. `copies` is how often a part's latencies count each message,
 /// by which its backlog is divided.
 fn breakdown(
-    parts: &BTreeMap<Place, PhaseLatencies>,
+    parts: &BTreeMap<PartId, PhaseLatencies>,
     until: Until,
     is_judged: bool,
     copies: usize,
@@ -144,7 +149,7 @@ fn breakdown(
     let stand_out = standing_out(&Vec::from_iter(parts.values()));
     let mut others = PhaseLatencies::default();
     let mut slowest = Vec::new();
-    for ((&(topic, group), latencies), stands_out) in parts.iter().zip(stand_out) {
+    for ((&PartId { topic, group }, latencies), stands_out) in parts.iter().zip(stand_out) {
         let stands_out = stands_out && is_judged;
         if !stands_out {
             others.absorb(latencies);

@@ -13,6 +13,14 @@ pub(super) struct Receipts<'a> {
     all: HashMap<(u16, u16), Vec<&'a FromProducer>>,
 }
 
+/// What several consumers together received from one producer.
+pub(super) struct JoinedReceipts {
+    /// The sequences that any of them received.
+    pub(super) seen: SeqSet,
+    /// The receipts beyond the first of each message.
+    pub(super) duplicates: u64,
+}
+
 impl<'a> Receipts<'a> {
     /// Indexes the receipts of all consumers in `ledger` by group and producer.
     pub(super) fn in_ledger(ledger: &'a Ledger) -> Self {
@@ -30,9 +38,8 @@ impl<'a> Receipts<'a> {
         self.all.get(&(group, producer)).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the sequences of `producer` that any consumer of `groups` received, and the number of duplicates: the
-    /// receipts beyond the first of each message.
-    pub(super) fn joined(&self, groups: impl IntoIterator<Item = u16>, producer: u16) -> (SeqSet, u64) {
+    /// Joins what all consumers of `groups` received from `producer`.
+    pub(super) fn joined(&self, groups: impl IntoIterator<Item = u16>, producer: u16) -> JoinedReceipts {
         let mut seen = SeqSet::default();
         let mut duplicates = 0;
         for group in groups {
@@ -41,6 +48,6 @@ impl<'a> Receipts<'a> {
                 duplicates += from.duplicates + seen_by_others;
             }
         }
-        (seen, duplicates)
+        JoinedReceipts { seen, duplicates }
     }
 }

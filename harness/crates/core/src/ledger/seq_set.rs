@@ -44,7 +44,7 @@ impl SeqSet {
         if sequence > MAX_SEQUENCE {
             return true;
         }
-        let (block, bit) = place(sequence);
+        let (block, bit) = block_and_bit(sequence);
         if block >= self.blocks.len() {
             if self.blocks.is_empty() {
                 // Most sets never need a second block, and a `Vec` would make room for four.
@@ -52,9 +52,9 @@ impl SeqSet {
             }
             self.blocks.resize(block + 1, Block::Empty);
         }
-        let fresh = self.blocks[block].insert(bit);
-        self.len += u64::from(fresh);
-        fresh
+        let is_new = self.blocks[block].insert(bit);
+        self.len += u64::from(is_new);
+        is_new
     }
 
     /// Whether the set holds `sequence`.
@@ -62,7 +62,7 @@ impl SeqSet {
         if sequence > MAX_SEQUENCE {
             return false;
         }
-        let (block, bit) = place(sequence);
+        let (block, bit) = block_and_bit(sequence);
         let Some(block) = self.blocks.get(block) else { return false };
         block.word(bit / 64) & (1 << (bit % 64)) != 0
     }
@@ -79,7 +79,7 @@ impl SeqSet {
 
     /// Counts the sequences that are also in `other`.
     pub(crate) fn len_in(&self, other: &Self) -> u64 {
-        self.blocks.iter().zip(&other.blocks).map(|(mine, theirs)| mine.common(theirs)).sum()
+        self.blocks.iter().zip(&other.blocks).map(|(mine, theirs)| mine.count_common(theirs)).sum()
     }
 
     /// Counts the sequences that are not in `other`.
@@ -117,7 +117,7 @@ impl SeqSet {
     fn select<'a>(&'a self, other: &'a Self, flip: u64) -> impl Iterator<Item = u64> + 'a {
         self.blocks.iter().enumerate().flat_map(move |(index, mine)| {
             let theirs = other.blocks.get(index).unwrap_or(&Block::Empty);
-            set_bits(mine.words(), move |word| mine.word(word) & (theirs.word(word) ^ flip))
+            set_bits(mine.word_count(), move |word| mine.word(word) & (theirs.word(word) ^ flip))
                 .map(move |bit| index as u64 * BITS + bit)
         })
     }
@@ -153,7 +153,7 @@ impl FromIterator<u64> for SeqSet {
 }
 
 /// Returns the index of a sequence's block, and the index of its bit in that block.
-fn place(sequence: u64) -> (usize, usize) {
+fn block_and_bit(sequence: u64) -> (usize, usize) {
     let block = usize::try_from(sequence / BITS).expect("2^24 blocks fit any address space");
     let bit = usize::try_from(sequence % BITS).expect("less than 65,536");
     (block, bit)
@@ -219,11 +219,11 @@ impl Block {
 
     /// The set bits, ascending.
     fn iter(&self) -> impl Iterator<Item = u64> {
-        set_bits(self.words(), |word| self.word(word))
+        set_bits(self.word_count(), |word| self.word(word))
     }
 
     /// Returns how many words the block uses. All later words are 0.
-    fn words(&self) -> usize {
+    fn word_count(&self) -> usize {
         match self {
             Self::Empty => 0,
             Self::Full => WORDS,
@@ -240,7 +240,7 @@ impl Block {
     }
 
     /// Counts the bits that are set in both blocks.
-    fn common(&self, other: &Self) -> u64 {
+    fn count_common(&self, other: &Self) -> u64 {
         match (self, other) {
             (Self::Empty, _) | (_, Self::Empty) => 0,
             (Self::Full, some) | (some, Self::Full) => some.len(),

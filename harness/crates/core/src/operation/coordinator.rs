@@ -38,8 +38,8 @@ impl Threads for WorkerPool {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),
             sent: self.sum(|live| &live.sent.done),
-            acknowledged: self.sum(|live| &live.settled.done),
-            unknown: self.sum(|live| &live.settled.unknown),
+            acknowledged: self.sum(|live| &live.outcomes.done),
+            unknown: self.sum(|live| &live.outcomes.unknown),
             p95_us: self.p95_us(),
             backlog: self.unanswered().cast_signed(),
             ..Snapshot::default()
@@ -49,9 +49,9 @@ impl Threads for WorkerPool {
 
 impl WorkerPool {
     fn unanswered(&self) -> u64 {
-        let ended = self.sum(|live| &live.settled.done)
-            + self.sum(|live| &live.settled.failed)
-            + self.sum(|live| &live.settled.unknown);
+        let ended = self.sum(|live| &live.outcomes.done)
+            + self.sum(|live| &live.outcomes.failed)
+            + self.sum(|live| &live.outcomes.unknown);
         self.sum(|live| &live.sent.done).saturating_sub(ended)
     }
     /// Adds up one counter of every worker.
@@ -78,10 +78,10 @@ pub(super) async fn run_phases<O: Operate>(
 ) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
     let profile = &config.profile;
     let window_ns = profile.window_ns();
-    let windows = config.window_clock();
-    let heartbeat = Heartbeat::start(&windows)?;
-    let (pool, threads) = spawn(subject, plan, config, &windows).await?;
-    let driver = Driver { threads: &pool, plan, config, windows: &windows, stop };
+    let window_clock = config.window_clock();
+    let heartbeat = Heartbeat::start(&window_clock)?;
+    let (pool, threads) = spawn(subject, plan, config, &window_clock).await?;
+    let driver = Driver { threads: &pool, plan, config, window_clock: &window_clock, stop };
     let sent_load = driver.run(&mut Barrier::new(None), events).await;
     let usage_after = OwnUsage::now().with_network();
     let mut producers = Vec::new();
@@ -125,7 +125,7 @@ async fn spawn<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
     config: &TrialConfig,
-    windows: &WindowClock,
+    window_clock: &WindowClock,
 ) -> Result<(WorkerPool, Vec<WorkerThread<Leaves<O>>>), TrialError> {
     let workers = config.profile.workload.producers;
     let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(workers)).max().unwrap_or(1);
@@ -136,7 +136,7 @@ async fn spawn<O: Operate>(
         let (reply_sender, reply) = oneshot::channel();
         let id = config.shard.index * workers + index;
         let counters = Arc::clone(&config.counters);
-        let worker = WorkerSpec { id, index, workers, lanes, windows: windows.clone(), counters };
+        let worker = WorkerSpec { id, index, workers, lanes, window_clock: window_clock.clone(), counters };
         let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, reply_sender)?;
         pool.workers.push(handle);
         threads.push(thread);

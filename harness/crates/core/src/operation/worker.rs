@@ -1,4 +1,7 @@
 //! One worker: a thread that paces, operates and records.
+//!
+//! A *lane* is a sequential client of the worker, which does one operation at a time. A *slot* is an operation's number
+//! in the plan of its phase. A worker's *leaves* are what it leaves behind at its end, such as a recorded history.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -28,7 +31,7 @@ use crate::trial::parts::{
 #[derive(Debug, Default)]
 pub(super) struct LiveCounters {
     pub(super) sent: Progress,
-    pub(super) settled: Progress,
+    pub(super) outcomes: Progress,
     /// The 95th percentile of the response time in the last finished window; 0 before there is one.
     pub(super) recent_p95_ns: Arc<AtomicU64>,
 }
@@ -47,13 +50,13 @@ pub(super) type WorkerThread<L> = JoinHandle<Result<(ProducerResult, L), TrialEr
 pub(super) struct WorkerSpec {
     /// Unique over all shards.
     pub(super) id: u16,
-    /// Place among the workers of this shard.
+    /// Its number among the workers of this shard.
     pub(super) index: u16,
     /// How many workers share the plan of this shard.
     pub(super) workers: u16,
     /// The most operations in flight in any phase.
     pub(super) lanes: u32,
-    pub(super) windows: WindowClock,
+    pub(super) window_clock: WindowClock,
     pub(super) counters: Arc<Counters>,
 }
 
@@ -65,8 +68,10 @@ pub(super) fn start<O: Operate>(
     ready: ReplySender,
 ) -> std::io::Result<(WorkerHandle, WorkerThread<Leaves<O>>)> {
     let live_feed = LiveFeed::of_acknowledgements(&spec.counters);
-    let ack =
-        AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()).with_live_feed(live_feed));
+    let ack = AckRecorder::new(
+        plan.phases.len(),
+        Windows::new(spec.window_clock.clone()).with_live_feed(live_feed),
+    );
     let live =
         Arc::new(LiveCounters { recent_p95_ns: ack.windows.recent_p95_ns(), ..LiveCounters::default() });
     let (orders, inbox) = mpsc::channel(1);
@@ -74,8 +79,8 @@ pub(super) fn start<O: Operate>(
         let live = Arc::clone(&live);
         let name = format!("worker-{}", spec.id);
         let body = move || {
-            let (driver, ready) = client_runtime(ready)?;
-            block_on_local(&driver, work(subject, plan, spec, live, ack, inbox, ready))
+            let (runtime, ready) = client_runtime(ready)?;
+            block_on_local(&runtime, work(subject, plan, spec, live, ack, inbox, ready))
         };
         spawn_thread(name, Box::new(body))?
     };
@@ -115,13 +120,13 @@ async fn work<O: Operate>(
             return Err(not_connected());
         }
     };
-    let send = SendRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
+    let send = SendRecorder::new(plan.phases.len(), Windows::new(spec.window_clock.clone()));
     let shared = Rc::new(Shared {
         worker,
         send: RefCell::new(send),
         ack: RefCell::new(ack),
-        reads: spec.windows.route(Route::Reads),
-        writes: spec.windows.route(Route::Writes),
+        reads: spec.window_clock.route(Route::Reads),
+        writes: spec.window_clock.route(Route::Writes),
         attempted: Cell::new(0),
         live,
     });
@@ -180,7 +185,7 @@ async fn run_segment<W: Worker>(
     }
     tasks.shutdown().await;
     for order in segment.phases() {
-        shared.abandon(usize::from(order.index));
+        shared.count_unfinished_as_unknown(usize::from(order.index));
     }
     result
 }
@@ -217,15 +222,15 @@ impl<W: Worker> Shared<W> {
         match outcome {
             OperationStatus::Done => {
                 ack.acknowledge(phase, due, sent, now);
-                Progress::add(&self.live.settled.done, 1);
+                Progress::add(&self.live.outcomes.done, 1);
             }
             OperationStatus::Refused => {
                 ack.reject_with_due_time(phase, due, now);
-                Progress::add(&self.live.settled.failed, 1);
+                Progress::add(&self.live.outcomes.failed, 1);
             }
             OperationStatus::Unknown => {
                 ack.count_unknown(phase, 1);
-                Progress::add(&self.live.settled.unknown, 1);
+                Progress::add(&self.live.outcomes.unknown, 1);
             }
         }
     }
@@ -235,12 +240,12 @@ impl<W: Worker> Shared<W> {
     }
 
     /// Counts the operations of a phase that were sent and never finished as unknown.
-    fn abandon(&self, phase: usize) {
+    fn count_unfinished_as_unknown(&self, phase: usize) {
         let mut ack = self.ack.borrow_mut();
         let ended = ack.response[phase].len() + ack.rejected[phase] + ack.unknown[phase];
-        let open = self.send.borrow().sent[phase].saturating_sub(ended);
-        ack.count_unknown(phase, open);
-        Progress::add(&self.live.settled.unknown, open);
+        let unfinished = self.send.borrow().sent[phase].saturating_sub(ended);
+        ack.count_unknown(phase, unfinished);
+        Progress::add(&self.live.outcomes.unknown, unfinished);
     }
 }
 

@@ -156,26 +156,26 @@ pub(crate) struct Heartbeat {
 
 impl Heartbeat {
     /// Starts the thread. Returns `None` in a trial that does not look for outages.
-    pub(crate) fn start(windows: &WindowClock) -> io::Result<Option<Self>> {
-        if !windows.watches_for_outages() {
+    pub(crate) fn start(window_clock: &WindowClock) -> io::Result<Option<Self>> {
+        if !window_clock.watches_for_outages() {
             return Ok(None);
         }
         let (stop, stopped) = mpsc::channel();
-        let windows = windows.clone();
+        let window_clock = window_clock.clone();
         let thread =
-            runtime::spawn_thread("heartbeat".to_owned(), Box::new(move || beat(&stopped, &windows)))?;
+            runtime::spawn_thread("heartbeat".to_owned(), Box::new(move || beat(&stopped, &window_clock)))?;
         Ok(Some(Self { stop, thread: Some(thread) }))
     }
 }
 
 /// Wakes up regularly until `stopped` gets a message, and notes each time that it slept far too long.
-fn beat(stopped: &mpsc::Receiver<()>, windows: &WindowClock) {
+fn beat(stopped: &mpsc::Receiver<()>, window_clock: &WindowClock) {
     let mut before = clock::now();
     loop {
         let is_last = stopped.recv_timeout(HEARTBEAT) != Err(RecvTimeoutError::Timeout);
         let now = clock::now();
         if now - before > clock::nanos(HEARTBEAT) + PAUSE_MIN_NS {
-            windows.note_own_pause(before, now);
+            window_clock.note_own_pause(before, now);
         }
         if is_last {
             return;

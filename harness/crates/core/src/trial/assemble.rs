@@ -131,7 +131,7 @@ pub(crate) fn assemble(
     for (index, mark) in collected.marks.iter().enumerate() {
         super::bottleneck::blame_saturated_thread(&mut trial, index, mark.saturated_thread.clone());
     }
-    super::bounds::judge_in_flight(&mut trial.phases);
+    super::bounds::blame_in_flight_setting(&mut trial.phases);
     // The runner's order to end the load also says when the servers were upgraded.
     if let Some(order) = config.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);

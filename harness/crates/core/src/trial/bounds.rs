@@ -4,6 +4,9 @@
 //! acknowledgement of the trial stands for the round trip. A phase that fell behind at about that rate was limited by
 //! the bound. One that stayed far below it was limited by the server, where its messages then waited for most of their
 //! time. A bound that allows more than was offered excuses nothing.
+//!
+//! A *bound* is a limit of one client on what it has in flight. A *ceiling* adds one such bound up over all clients that
+//! have it. A *linger* is a client's wait for a batch to fill.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -38,7 +41,7 @@ impl Ceiling {
     /// phase reached.
     ///
     /// It explains that rate if it allows about as much, and hardly more than the phase offered.
-    fn explaining(self, phase: &Phase, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
+    fn bottleneck_if_it_explains(self, phase: &Phase, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
         let allowed_per_s = self.messages / round_trip_s;
         let is_reached = peak_per_s(phase).is_none_or(|offered| allowed_per_s <= ABOVE_OFFERED_MAX * offered);
         if !is_reached || !EXPLAINS.contains(&(allowed_per_s / per_s)) {
@@ -66,7 +69,7 @@ fn peak_per_s(phase: &Phase) -> Option<f64> {
 
 /// Records the setting `in_flight` as the bottleneck of each open phase whose rate it explains. Closed phases are left
 /// out, because there `in_flight` defines the load.
-pub(super) fn judge_in_flight(phases: &mut [Phase]) {
+pub(super) fn blame_in_flight_setting(phases: &mut [Phase]) {
     for phase in phases {
         let was_held_at_bound =
             phase.model == Model::Open && phase.blocked > 0 && publishers_fell_behind(phase);
@@ -76,7 +79,8 @@ pub(super) fn judge_in_flight(phases: &mut [Phase]) {
         let Some(in_flight) = phase.in_flight else { continue };
         let ceiling = Ceiling { messages: in_flight as f64, setting: "in_flight" };
         let round_trip_s = phase.service_us.min / 1e6;
-        if let Some(bottleneck) = ceiling.explaining(phase, phase.achieved_per_s, round_trip_s) {
+        if let Some(bottleneck) = ceiling.bottleneck_if_it_explains(phase, phase.achieved_per_s, round_trip_s)
+        {
             phase.set_bottleneck(bottleneck);
         }
     }
@@ -103,7 +107,7 @@ impl<'a> Clients<'a> {
 
     /// Finds, for each phase that has no bottleneck yet, a bound of the clients that explains its rate or its latency,
     /// and records it as the bottleneck.
-    pub(super) fn judge(&self, trial: &mut Trial) {
+    pub(super) fn blame_bounds(&self, trial: &mut Trial) {
         let answered = trial.phases.iter().filter(|phase| phase.service_us.count > 0);
         let Some(round_trip_s) = answered.map(|phase| phase.service_us.min / 1e6).reduce(f64::min) else {
             return;
@@ -122,11 +126,12 @@ impl<'a> Clients<'a> {
     fn bottleneck(&self, trial: &Trial, index: usize, round_trip_s: f64) -> Option<Bottleneck> {
         let phase = &trial.phases[index];
         if phase.model == Model::Closed || publishers_fell_behind(phase) {
-            let window = phase.in_flight.map_or(f64::INFINITY, |in_flight| in_flight as f64);
+            let in_flight_max = phase.in_flight.map_or(f64::INFINITY, |in_flight| in_flight as f64);
             for ceiling in self.ceilings_of_publishers() {
                 // A ceiling at or above the phase's own `in_flight` is never reached.
-                if ceiling.messages < window
-                    && let Some(found) = ceiling.explaining(phase, phase.achieved_per_s, round_trip_s)
+                if ceiling.messages < in_flight_max
+                    && let Some(found) =
+                        ceiling.bottleneck_if_it_explains(phase, phase.achieved_per_s, round_trip_s)
                 {
                     return Some(found);
                 }
@@ -138,12 +143,12 @@ impl<'a> Clients<'a> {
         if fell_behind && self.profile.phases[index].consumers == Consumers::Running {
             let per_s = phase.received_per_s / groups as f64;
             for ceiling in self.ceilings_of_group() {
-                if let Some(found) = ceiling.explaining(phase, per_s, round_trip_s) {
+                if let Some(found) = ceiling.bottleneck_if_it_explains(phase, per_s, round_trip_s) {
                     return Some(found);
                 }
             }
         }
-        self.turns(phase, round_trip_s)
+        self.partitions_taking_turns(phase, round_trip_s)
     }
 
     /// Returns the ceilings on what the publishers of this shard send, the lowest first.
@@ -203,7 +208,7 @@ impl<'a> Clients<'a> {
     ///
     /// The partitions then take turns. That caps no rate, because their batches grow. But the median message waits for
     /// half a round of turns.
-    fn turns(&self, phase: &Phase, fastest_s: f64) -> Option<Bottleneck> {
+    fn partitions_taking_turns(&self, phase: &Phase, fastest_s: f64) -> Option<Bottleneck> {
         let round_trip_s = fastest_s - self.linger.as_secs_f64();
         let usual_s = phase.service_us.p50 / 1e6;
         if self.profile.has_faults()
@@ -278,7 +283,7 @@ mod tests {
 
     fn found(bounds: &[Bound], phase: Phase) -> Option<Bottleneck> {
         let mut trial = trial(phase);
-        Clients::new(bounds, &profile(""), Duration::ZERO).judge(&mut trial);
+        Clients::new(bounds, &profile(""), Duration::ZERO).blame_bounds(&mut trial);
         trial.phases.remove(0).bottleneck
     }
 
@@ -306,7 +311,7 @@ mod tests {
     fn the_window_of_an_open_phase_is_named_if_nothing_waited_at_the_server() {
         let mut phases =
             [39.0, 5.0].map(|per_s| Phase { in_flight: Some(10), blocked: 100, ..behind(per_s) });
-        judge_in_flight(&mut phases);
+        blame_in_flight_setting(&mut phases);
         assert_eq!(phases.map(|phase| phase.bottleneck), [named("in_flight", 10.0), None]);
     }
 

@@ -60,7 +60,7 @@ fn start_producers(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
     config: &TrialConfig,
-    windows: &WindowClock,
+    window_clock: &WindowClock,
 ) -> Result<(Vec<ProducerThread>, Vec<ConnectPermit>), TrialError> {
     let producers = config.profile.workload.all_producers();
     let thread_count = threads::needed_for(producers.into(), &*topics[0], config);
@@ -68,7 +68,7 @@ fn start_producers(
     let mut permits = Vec::new();
     for first in 0..thread_count {
         let indices: Vec<u16> = (0..producers).skip(first).step_by(thread_count).collect();
-        let (thread, own_permits) = ProducerThread::start(&indices, topics, plan, config, windows)?;
+        let (thread, own_permits) = ProducerThread::start(&indices, topics, plan, config, window_clock)?;
         started.push(thread);
         permits.push(own_permits);
     }
@@ -81,7 +81,7 @@ impl ClientPool {
         topics: &[Arc<dyn Topic>],
         plan: &Arc<Plan>,
         config: &TrialConfig,
-        windows: &WindowClock,
+        window_clock: &WindowClock,
         clocks: Option<&Arc<ShardClocks>>,
         stop: &CancellationToken,
         events: &mut dyn FnMut(Event),
@@ -91,7 +91,7 @@ impl ClientPool {
         // If a step below fails, dropping this guard stops the consumers that have started.
         let stop_on_error = signals.stop.clone().drop_guard();
         let (consumers, permits) =
-            ConsumerSetup { topics, plan, config, windows, clocks, signals: &signals }.start()?;
+            ConsumerSetup { topics, plan, config, window_clock, clocks, signals: &signals }.start()?;
         let clients = permits.len() + usize::from(workload.all_producers());
         let mut preparation = Preparation::new(Step::Connecting, clients);
         let time_limit = STEP_TIMEOUT + topics[0].receivers().start_up();
@@ -104,7 +104,7 @@ impl ClientPool {
             jobs.connect(&**dead_letters).await?;
         }
 
-        let (producers, permits) = start_producers(topics, plan, config, windows)?;
+        let (producers, permits) = start_producers(topics, plan, config, window_clock)?;
         let connecting = Connecting {
             permits,
             threads: producers.len(),

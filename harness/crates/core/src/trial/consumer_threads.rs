@@ -96,7 +96,7 @@ pub(super) struct ConsumerSetup<'a> {
     pub(super) topics: &'a [Arc<dyn Topic>],
     pub(super) plan: &'a Plan,
     pub(super) config: &'a TrialConfig,
-    pub(super) windows: &'a WindowClock,
+    pub(super) window_clock: &'a WindowClock,
     pub(super) clocks: Option<&'a Arc<ShardClocks>>,
     pub(super) signals: &'a Signals,
 }
@@ -200,13 +200,13 @@ impl ConsumerSetup<'_> {
     /// consumer the permit that lets it subscribe.
     fn start_thread(&self, members: &[&Member]) -> Result<(ConsumerThread, Vec<ConnectPermit>), TrialError> {
         let Member { topic, group, index, .. } = *members[0];
-        let mut windows = Windows::new(self.windows.clone());
+        let mut windows = Windows::new(self.window_clock.clone());
         let mut slicer = None;
         // The feed serves the live dashboard, and the slicer serves the comparison of topics and groups. Dead
         // letters count in neither.
         if !self.is_dead_letter_queue(topic) {
             windows = windows.with_live_feed(LiveFeed::of_deliveries(&self.config.counters));
-            slicer = Slicer::for_profile(&self.config.profile, self.windows);
+            slicer = Slicer::for_profile(&self.config.profile, self.window_clock);
         }
         let recent_p95_ns = windows.recent_p95_ns();
         let recorder = Arc::new(Mutex::new(ReceiveRecorder::new(self.plan.phases.len(), windows)));
@@ -264,7 +264,7 @@ impl ConsumerSetup<'_> {
             index,
             ledger: SharedLedger::new(ledger),
             recorder: Arc::clone(recorder),
-            route: self.windows.route(Route::Delivering { topic: config.first_topic + topic, group }),
+            route: self.window_clock.route(Route::Delivering { topic: config.first_topic + topic, group }),
             first_receipts: member.first_receipts.clone(),
             clock: clocks.map(|clocks| ConsumerClock::new(clocks, config.profile.workload.all_producers())),
             paused: signals.paused.subscribe(),

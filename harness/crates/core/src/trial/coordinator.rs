@@ -155,17 +155,17 @@ impl Coordinator<'_> {
         events: &mut dyn FnMut(Event),
     ) -> Result<Measurement, TrialError> {
         let Self { topics, plan, config, stop, .. } = *self;
-        let windows = config.window_clock();
+        let window_clock = config.window_clock();
         // The heartbeat notes when this process did not run, for example because it was throttled.
-        let heartbeat = Heartbeat::start(&windows)?;
+        let heartbeat = Heartbeat::start(&window_clock)?;
         // Only a composite queue, which writes each message to several children, has holdings to watch.
         let holdings = Holdings::watch(topics, config);
-        let pool = ClientPool::spawn(topics, plan, config, &windows, self.clocks, stop, events).await?;
+        let pool = ClientPool::spawn(topics, plan, config, &window_clock, self.clocks, stop, events).await?;
         let jobs = pool.signals.jobs.clone();
         self.wait_for_rebalance(&barrier, events).await;
 
         let phases = QueuePhases::new(&pool, topics, plan, config, stop);
-        let driver = Driver { threads: &phases, plan, config, windows: &windows, stop };
+        let driver = Driver { threads: &phases, plan, config, window_clock: &window_clock, stop };
         let sent_load = Box::pin(driver.run(&mut barrier, events)).await;
         // What the phases showed of the backlog and of consumers without a partition.
         let findings = phases.into_findings();
@@ -345,7 +345,7 @@ impl Coordinator<'_> {
         let bounds = queue.bounds();
         let clients = Clients::new(&bounds, profile, abilities.linger);
         bottleneck::blame_in_flight_bound(&mut trial.phases, abilities.linger, profile);
-        clients.judge(trial);
+        clients.blame_bounds(trial);
         // A composite delivers the first copy, which need not be the one that waited for its batch.
         if queue.backend() != "composite" {
             let publishers = u32::from(profile.workload.producers) * u32::from(profile.workload.topics);

@@ -91,7 +91,7 @@ pub(crate) struct Driver<'a, T> {
     pub(crate) threads: &'a T,
     pub(crate) plan: &'a Plan,
     pub(crate) config: &'a TrialConfig,
-    pub(crate) windows: &'a WindowClock,
+    pub(crate) window_clock: &'a WindowClock,
     pub(crate) stop: &'a CancellationToken,
 }
 
@@ -115,7 +115,7 @@ impl<T: Threads> Driver<'_, T> {
             barrier.wait_for_start(0, || self.threads.totals(clock::now()), self.stop, events).await;
         let usage_before = OwnUsage::now().with_network();
         let origin = ordered_start.unwrap_or_else(|| clock::now() + lead_ns);
-        self.windows.start(origin);
+        self.window_clock.start(origin);
         events(Event::Started { at_ns: origin, planned_s: profile.planned_duration().as_secs_f64() });
 
         let mut sent_load = SentLoad { origin, marks: Vec::new(), usage_before, failure: None };

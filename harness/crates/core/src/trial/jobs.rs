@@ -152,18 +152,18 @@ impl Jobs {
 
     /// Whether messages of `phase` are *cleared*: finished without their work. That holds once a closed phase has
     /// ended, because one second of it can leave minutes of work.
-    fn clears(&self, phase: usize) -> bool {
+    fn is_clearing(&self, phase: usize) -> bool {
         phase < self.phases_ended.load(Relaxed) && self.is_closed[phase]
     }
 
     /// Whether the trial's last phase was a closed one and has ended, so that its remaining messages get no work.
-    fn only_clears(&self) -> bool {
-        self.clears(self.is_closed.len() - 1)
+    fn is_only_clearing(&self) -> bool {
+        self.is_clearing(self.is_closed.len() - 1)
     }
 
     /// Publishes a message to the dead-letter queue, and tries again until that succeeds. Only the end of the trial
     /// stops the attempts.
-    async fn dead_letter(&self, message: &Message) {
+    async fn publish_dead_letter(&self, message: &Message) {
         let sink = self.dead_letters.get().expect("consumers that fail have a dead-letter queue");
         while !sink.publish(message.clone()).await {
             sleep(RETRY_PAUSE).await;

@@ -68,7 +68,7 @@ impl ProducerThread {
         topics: &[Arc<dyn Topic>],
         plan: &Arc<Plan>,
         config: &TrialConfig,
-        windows: &WindowClock,
+        window_clock: &WindowClock,
     ) -> Result<(Self, Vec<ConnectPermit>), TrialError> {
         let workload = &config.profile.workload;
         let producers = workload.all_producers();
@@ -76,8 +76,8 @@ impl ProducerThread {
         let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(producers)).max().unwrap_or(1);
         let producer_ids: Vec<u16> =
             indices.iter().map(|index| config.shard.index * producers + index).collect();
-        let outcomes = Arc::new(new_outcomes(indices, plan, config, windows));
-        let recorder = SendRecorder::new(plan.phases.len(), Windows::new(windows.clone()));
+        let outcomes = Arc::new(new_outcomes(indices, plan, config, window_clock));
+        let recorder = SendRecorder::new(plan.phases.len(), Windows::new(window_clock.clone()));
         let send_records =
             Arc::new(SendRecords { recorder: Mutex::new(recorder), progress: Progress::default() });
 
@@ -86,7 +86,7 @@ impl ProducerThread {
         let mut permits = Vec::new();
         for (ledger_index, (&index, &id)) in indices.iter().zip(&producer_ids).enumerate() {
             let topic = index / workload.producers;
-            let route = windows.route(Route::Publishing { topic: config.first_topic + topic });
+            let route = window_clock.route(Route::Publishing { topic: config.first_topic + topic });
             let tracker = Arc::new(OutcomeTracker::new(capacity, Arc::clone(&outcomes), ledger_index, route));
             let (own_orders, inbox) = mpsc::channel(1);
             let plan = Arc::clone(plan);
@@ -124,10 +124,10 @@ impl ProducerThread {
 }
 
 /// Creates empty records for the outcomes of the producers with these `indices`, which share a thread.
-fn new_outcomes(indices: &[u16], plan: &Plan, config: &TrialConfig, windows: &WindowClock) -> Outcomes {
+fn new_outcomes(indices: &[u16], plan: &Plan, config: &TrialConfig, window_clock: &WindowClock) -> Outcomes {
     let workload = &config.profile.workload;
     // The slicer serves the comparison of response times between topics, so a single topic needs none.
-    let slicer = if workload.topics > 1 { Slicer::for_profile(&config.profile, windows) } else { None };
+    let slicer = if workload.topics > 1 { Slicer::for_profile(&config.profile, window_clock) } else { None };
     let mut ledgers = Vec::new();
     for index in indices {
         let topic = index / workload.producers;
@@ -135,7 +135,7 @@ fn new_outcomes(indices: &[u16], plan: &Plan, config: &TrialConfig, windows: &Wi
     }
     // The feed passes the acknowledgements on to the live dashboard.
     let live_feed = LiveFeed::of_acknowledgements(&config.counters);
-    let windows = Windows::new(windows.clone()).with_live_feed(live_feed);
+    let windows = Windows::new(window_clock.clone()).with_live_feed(live_feed);
     Outcomes::new(plan, AckRecorder::new(plan.phases.len(), windows), ledgers)
 }
 

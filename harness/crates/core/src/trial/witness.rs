@@ -50,29 +50,30 @@ fn faults_while_read(profile: &Profile) -> impl Iterator<Item = &ScheduledFault>
     profile.faults.iter().filter(move |fault| fault.at.0 >= unread)
 }
 
-/// Runs the main trial, `load`, and a witness beside it, and returns the main trial's measurement with the witness's
-/// findings added. `loaded` is the main trial's queue, and `queues` are those of the witness.
+/// Runs the main trial by calling `run_main`, and a witness beside it. Returns the main trial's measurement with the
+/// witness's findings added. `queues` are those of the witness.
 pub(crate) fn run_beside(
     queues: &[Arc<dyn Topic>],
-    loaded: &dyn Topic,
-    spec: &TrialConfig,
+    main_queue: &dyn Topic,
+    main_config: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
+    run_main: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
 ) -> Result<Measurement, TrialError> {
-    let has_power_cut = meets_power_cut(&spec.profile);
+    let has_power_cut = meets_power_cut(&main_config.profile);
     // The witness's counts are kept apart from the trial's, unless there is a power cut and both use the same backend.
-    let is_apart = !has_power_cut || queues[0].backend() != loaded.backend();
+    let is_apart = !has_power_cut || queues[0].backend() != main_queue.backend();
     let highest_rate = if has_power_cut { POWER_CUT_RATE_PER_S } else { RATE_PER_S };
-    let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
-    let own = witness_config(spec, rate, queues.len());
-    let (mut outcome, witness) = run_both(queues, &own, spec, stop, events, load)?;
+    let rate =
+        (MESSAGES_MAX / main_config.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
+    let config = witness_config(main_config, rate, queues.len());
+    let (mut measurement, witness) = run_both(queues, &config, main_config, stop, events, run_main)?;
     let witness = match witness {
         Ok(witness) => witness.trial,
         Err(error) if is_apart => {
             // Keep the main trial's result, which may well explain why the witness failed.
-            outcome.trial.add_fact(Fact::Incomplete(format!("in the control queue, {error}")));
-            return Ok(outcome);
+            measurement.trial.add_fact(Fact::Incomplete(format!("in the control queue, {error}")));
+            return Ok(measurement);
         }
         Err(error) => return Err(error),
     };
@@ -83,62 +84,65 @@ pub(crate) fn run_beside(
         );
         events(Event::Warning { text });
     }
-    add_findings(&mut outcome.trial, witness, is_apart, &spec.profile);
+    add_findings(&mut measurement.trial, witness, is_apart, &main_config.profile);
     // Judge the delivery again, so that the witness's findings count.
-    let workload = &spec.profile.workload;
-    let promise = Ledger::promise_to(workload.has_keys(), loaded.promise());
-    outcome.ledger.add_to(&mut outcome.trial, promise, workload.groups);
-    Ok(outcome)
+    let workload = &main_config.profile.workload;
+    let promise = Ledger::promise_to(workload.has_keys(), main_queue.promise());
+    measurement.ledger.add_to(&mut measurement.trial, promise, workload.groups);
+    Ok(measurement)
 }
 
-/// Derives the configuration of the witness's trial from `of_load`, that of the main trial. `rate` is in messages a
+/// Derives the configuration of the witness's trial from `main_config`, that of the main trial. `rate` is in messages a
 /// second.
-fn witness_config(of_load: &TrialConfig, rate: u64, topics: usize) -> TrialConfig {
-    let mut own_profile = profile(&of_load.profile, rate);
+fn witness_config(main_config: &TrialConfig, rate: u64, topics: usize) -> TrialConfig {
+    let mut witness_profile = profile(&main_config.profile, rate);
     // The main trial may wait between its segments, and the witness must outlast those waits.
-    let waits = u32::try_from(of_load.profile.segments().len() - 1).expect("validated: at most 64 phases");
-    own_profile.phases[0].duration.0 += WAIT_MAX * waits;
-    own_profile.workload.topics = topics.try_into().unwrap_or(u16::MAX);
+    let waits =
+        u32::try_from(main_config.profile.segments().len() - 1).expect("validated: at most 64 phases");
+    witness_profile.phases[0].duration.0 += WAIT_MAX * waits;
+    witness_profile.workload.topics = topics.try_into().unwrap_or(u16::MAX);
     TrialConfig {
-        profile: Arc::new(own_profile),
+        profile: Arc::new(witness_profile),
         shard: Shard::WHOLE,
-        first_topic: of_load.first_topic + of_load.profile.queues(),
+        first_topic: main_config.first_topic + main_config.profile.queues(),
         user_code: UserCode::default(),
         load_end: LoadEnd::default(),
         counters: Arc::default(),
-        ..of_load.clone()
+        ..main_config.clone()
     }
 }
 
-/// Runs `load` on this thread, and the witness's trial `own` on another. Both begin to send at the same moment.
+/// Calls `run_main` on this thread, and runs the witness's trial `config` on another. Both begin to send at the
+/// same moment.
 ///
 /// Returns the result of the load, and that of the witness, which may have failed alone.
 fn run_both(
     queues: &[Arc<dyn Topic>],
-    own: &TrialConfig,
-    of_load: &TrialConfig,
+    config: &TrialConfig,
+    main_config: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
+    run_main: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
 ) -> Result<(Measurement, Result<Measurement, TrialError>), TrialError> {
     // A load that waits between segments, or for an upgrade, has no fixed length. The witness then goes on until it is
     // told to end.
-    let is_open_ended = of_load.profile.segments().len() > 1 || of_load.profile.has_rolling_fault();
+    let is_open_ended = main_config.profile.segments().len() > 1 || main_config.profile.has_rolling_fault();
     let stop = stop.child_token();
     let (begin, orders) = mpsc::channel(1);
     let (ready, is_ready) = oneshot::channel();
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("witness".to_owned());
         let thread = thread.spawn_scoped(scope, || {
-            let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
+            let plan =
+                Arc::new(Plan::new(&config.profile, config.seed, config.shard).expect("it needs no files"));
             // The witness's first event drops `ready`, which ends the wait below.
             let mut ready = Some(ready);
-            run_erased(queues, &plan, own, &stop, Some(orders), None, &mut |_| drop(ready.take()))
+            run_erased(queues, &plan, config, &stop, Some(orders), None, &mut |_| drop(ready.take()))
         })?;
         // Wait until the witness's queue is ready. It must exist before the load begins, when the disks are flushed.
         let _: Result<(), _> = is_ready.blocking_recv();
         let mut begin = Some(begin);
-        let outcome = load(&mut |event| {
+        let measurement = run_main(&mut |event| {
             if let Event::Started { at_ns, .. } = event
                 && let Some(begin) = begin.take()
             {
@@ -147,16 +151,16 @@ fn run_both(
             }
             // The main load is over, so tell the witness to stop sending.
             if is_open_ended && matches!(event, Event::Draining { .. }) {
-                own.load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
+                config.load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
             }
             events(event);
         });
-        if outcome.is_err() {
+        if measurement.is_err() {
             stop.cancel();
         }
-        let outcome = outcome?;
+        let measurement = measurement?;
         let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))?;
-        Ok((outcome, witness))
+        Ok((measurement, witness))
     })
 }
 

@@ -83,7 +83,13 @@ fn with_late_part(parts: u16, each: u32, late_s: impl Fn(f64) -> f64) -> Breakdo
     let latency_s =
         |part, due_s| noise.random_range(0.001..0.004) + if part == 1 { late_s(due_s) } else { 0.0 };
     let all = load(parts, each, &mut random, latency_s);
-    breakdown(&(0..).map(|group| (None, Some(group))).zip(all).collect(), Until::Consumed, true, 1).unwrap()
+    breakdown(
+        &(0..).map(|group| PartId { topic: None, group: Some(group) }).zip(all).collect(),
+        Until::Consumed,
+        true,
+        1,
+    )
+    .unwrap()
 }
 
 #[test]
@@ -117,7 +123,8 @@ fn a_part_has_the_backlog_that_arithmetic_gives() {
 fn one_group_of_one_topic_is_found_although_neither_stands_out() {
     let mut random = Pcg64Mcg::seed_from_u64(1);
     let all = load(32 * 32, 16, &mut random, |part, _| if part == 33 { 0.1 } else { 0.002 });
-    let clients = Vec::from_iter((0..).map(|part| (Some(part / 32), Some(part % 32))).zip(&all));
+    let clients =
+        Vec::from_iter((0..).map(|part| PartId { topic: Some(part / 32), group: Some(part % 32) }).zip(&all));
     let found = breakdowns(&clients, Until::Consumed, true);
     let named = found.iter().flat_map(Breakdown::outliers).map(|part| (part.topic, part.group));
     assert_eq!(Vec::from_iter(named), [(Some(2), Some(2))]);

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::Jobs;
 use super::restarts::{self, Restarts};
-use super::tally::{Attempt, Ending};
+use super::tally::{Attempt, Begun, Ending};
 use crate::client::program::{AttemptEnd, Heard, JobId, Line, Process, Program, Role, quoted};
 use crate::clock::{self, Nanos};
 use crate::envelope::Envelope;
@@ -326,7 +326,7 @@ impl Supervisor<'_> {
             deliveries: 1,
             has_failed: false,
         };
-        let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
+        let Begun { is_first, work } = self.jobs.tally.lock().begin(&attempt);
         if is_first {
             // The job leaves the backlog.
             self.spec.recorder.lock().begin_job(message.phase.into(), message.due, began);

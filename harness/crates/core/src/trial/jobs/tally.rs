@@ -1,6 +1,7 @@
 //! Decides how each attempt ends, and counts what all consumers did. It uses no clock, thread or socket.
 //!
-//! A *job* is a message that a consumer works on, and an *attempt* is one delivery of it to a worker.
+//! A *job* is a message that a consumer works on, and an *attempt* is one delivery of it to a worker. Once a
+//! closed phase has ended, its remaining jobs are *cleared*: acknowledged without work.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -41,6 +42,14 @@ pub(super) struct Attempt {
     pub(super) has_failed: bool,
 }
 
+/// What the tally says of an attempt that begins.
+pub(super) struct Begun {
+    /// Whether this is the message's first delivery in its group.
+    pub(super) is_first: bool,
+    /// How long its simulated work takes.
+    pub(super) work: Duration,
+}
+
 /// How an attempt ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
@@ -70,7 +79,7 @@ struct Stream {
     /// By sequence, until the message is finished.
     failures: HashMap<u64, Failures>,
     /// The highest sequence that is done, by key.
-    newest: HashMap<u32, u64>,
+    newest_done: HashMap<u32, u64>,
 }
 
 /// What all consumers did with the messages of one phase.
@@ -157,7 +166,7 @@ pub(super) struct Tally {
     settings: Consumer,
     seed: u64,
     /// By key number. Messages without a key have no order.
-    is_key: Vec<bool>,
+    is_real_key: Vec<bool>,
     streams: HashMap<(u16, u16), Stream>,
     /// The time before the first event, and then each event's.
     periods: Vec<Period>,
@@ -203,7 +212,7 @@ impl Tally {
             idle: (0..consumers / group_size.max(1)).map(|_| IdleTime::default()).collect(),
             settings: settings.clone(),
             seed: config.seed,
-            is_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),
+            is_real_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),
             streams: HashMap::new(),
             periods,
             last_delivery: 0,
@@ -240,14 +249,14 @@ impl Tally {
         failures.filter(|failures| failures.deliveries >= deliveries).count() as u64
     }
 
-    /// Begins an attempt. Returns whether this is the message's first delivery in its group, and how long the work takes.
-    pub(super) fn begin(&mut self, attempt: &Attempt) -> (bool, Duration) {
+    /// Counts an attempt as begun, and draws the length of its work.
+    pub(super) fn begin(&mut self, attempt: &Attempt) -> Begun {
         let Attempt { message, began, .. } = *attempt;
         let stream = self.streams.entry((attempt.group, message.producer)).or_default();
         let is_first = stream.begun.insert(message.sequence);
         // The leftovers of a closed phase that has ended are acknowledged without work.
         if attempt.is_cleared {
-            return (is_first, Duration::ZERO);
+            return Begun { is_first, work: Duration::ZERO };
         }
         let number = self.number_of(attempt);
         self.in_work += 1;
@@ -261,7 +270,7 @@ impl Tally {
         if number > 1 {
             self.further_attempts.add(began, work);
         }
-        (is_first, work)
+        Begun { is_first, work }
     }
 
     /// Records how long a message waited for its first attempt, and the pause in deliveries that it ends.
@@ -298,7 +307,7 @@ impl Tally {
     /// Ends an attempt at `now`: decides how it ends, counts it, and returns that ending. `planned` is the time at
     /// which its work should have ended.
     pub(super) fn end(&mut self, attempt: &Attempt, planned: Nanos, now: Nanos) -> Ending {
-        let ending = self.decide(attempt);
+        let ending = self.decide_ending(attempt);
         let figures = &mut self.phases[usize::from(attempt.message.phase)].figures;
         figures.deliveries += 1;
         if !attempt.is_cleared {
@@ -327,12 +336,12 @@ impl Tally {
         phase.figures.done += 1;
         phase.figures.done_by_consumer[attempt.consumer] += 1;
         if let Some(out_of_order) = &mut phase.figures.done_out_of_order
-            && self.is_key.get(message.key as usize) == Some(&true)
+            && self.is_real_key.get(message.key as usize) == Some(&true)
         {
             let stream = self.streams.entry((attempt.group, message.producer)).or_default();
-            let newest = stream.newest.entry(message.key).or_default();
-            *out_of_order += u64::from(message.sequence < *newest);
-            *newest = message.sequence.max(*newest);
+            let newest_done = stream.newest_done.entry(message.key).or_default();
+            *out_of_order += u64::from(message.sequence < *newest_done);
+            *newest_done = message.sequence.max(*newest_done);
         }
         let until_done = now.saturating_sub(message.due).max(1);
         if let Some([with_holding, without_holding]) = &mut phase.until_done {
@@ -345,7 +354,7 @@ impl Tally {
     }
 
     /// Decides how an attempt ends, and notes that for its message. Simulated failures are drawn from the seed.
-    fn decide(&mut self, attempt: &Attempt) -> Ending {
+    fn decide_ending(&mut self, attempt: &Attempt) -> Ending {
         let message = &attempt.message;
         let stream = self.streams.entry((attempt.group, message.producer)).or_default();
         if stream.finished.contains(message.sequence) {

@@ -17,7 +17,7 @@ use super::Jobs;
 use super::client::{Job, Source};
 use super::held::AT_ONCE_NS;
 use super::overrun::Overrun;
-use super::tally::{Attempt, Ending};
+use super::tally::{Attempt, Begun, Ending};
 use crate::clock::{self, Nanos, Pacing, PreciseTimer};
 use crate::envelope::{Envelope, Received};
 use crate::handler::{self, Handler};
@@ -39,11 +39,28 @@ const SLOW_CLEARING: Duration = Duration::from_secs(5);
 /// How often a consumer whose handler is busy shows the drain that it is at work.
 const SIGN_OF_WORK: Duration = Duration::from_millis(100);
 
-/// An attempt, what the handler returned, and the delivery.
-type Handled = (Attempt, Result<(), String>, Box<dyn Job>);
+/// An attempt for which the user's handler has returned.
+struct Handled {
+    attempt: Attempt,
+    result: Result<(), String>,
+    job: Box<dyn Job>,
+}
 
-/// An attempt, the end of its work by the profile, and its delivery.
-type InWork = (Attempt, Nanos, Box<dyn Job>);
+/// An attempt whose simulated work is under way.
+struct InWork {
+    attempt: Attempt,
+    /// When its work ends by the profile.
+    planned_end: Nanos,
+    job: Box<dyn Job>,
+}
+
+/// The last moment at which all workers were busy.
+#[derive(Clone, Copy)]
+struct AllBusy {
+    until: Nanos,
+    /// The partition of the job that ended then.
+    partition: Option<u32>,
+}
 
 /// One consumer with its workers.
 struct Workers<'a> {
@@ -59,6 +76,7 @@ struct Workers<'a> {
     /// With a handler, the attempts are here instead.
     handling: FuturesUnordered<LocalBoxFuture<'a, Handled>>,
     overrun: Overrun,
+    /// How many attempts have been put into `working`.
     arrivals: u64,
     /// Acknowledgements, retries and dead letters on their way. Each still takes its worker.
     answering: FuturesUnordered<LocalBoxFuture<'a, Result<(), AckError>>>,
@@ -66,8 +84,7 @@ struct Workers<'a> {
     /// When it first cleared a message after the load.
     clears_since: Option<Nanos>,
     clears_slowly: bool,
-    /// When all workers were last busy, and the partition of the job that ended then.
-    busy_until: Option<(Nanos, Option<u32>)>,
+    all_busy: Option<AllBusy>,
     /// Whether the time of messages in the prefetch is measured.
     can_hold_back: bool,
     /// Since when a free worker has been waiting for a message.
@@ -105,7 +122,7 @@ pub(in crate::trial) async fn run(
         failed_acks: 0,
         clears_since: None,
         clears_slowly: false,
-        busy_until: None,
+        all_busy: None,
         can_hold_back: false,
         idle_since: None,
         last_idle: 0,
@@ -114,10 +131,10 @@ pub(in crate::trial) async fn run(
     let consuming = async { workers.work(topic, ready).await.or_else(|error| failed.note(error)) };
     // The first consumer also runs the profile's `long-transaction` events, for all consumers.
     let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
-    let (consumed, held) =
+    let (consumed, transacted) =
         tokio::join!(stop.run_until_cancelled(Box::pin(consuming)), stop.run_until_cancelled(transactions));
     consumed.transpose()?;
-    held.transpose()?;
+    transacted.transpose()?;
     // The client of a consumer that has left returns its prefetched messages on this thread's runtime, so the task
     // stays alive until the trial is over.
     stop.cancelled().await;
@@ -136,7 +153,8 @@ impl<'a> Workers<'a> {
         if may_resubscribe && self.clears_slowly {
             // The profile's prefetch is too small to clear the backlog in time, so subscribe again with a large one.
             let source = topic.subscribe(self.default_options()).await?;
-            self.consume(topic, source, false).await?;
+            let may_resubscribe = false;
+            self.consume(topic, source, may_resubscribe).await?;
         }
         Ok(())
     }
@@ -228,11 +246,11 @@ impl<'a> Workers<'a> {
             let is_paused = *self.spec.paused.borrow_and_update();
             self.set_idle(!is_paused && !fetching.is_terminated(), now);
             let phase = self.jobs.current_phase();
-            let next_sign = self.show_handler_at_work(now);
+            let next_sign_of_work = self.show_handler_at_work(now);
             let wake = match self.working.first_key_value() {
                 Some(((end_of_work, _), _)) => Some(*end_of_work),
                 None if busy == 0 => hangs_up_at,
-                None => next_sign,
+                None => next_sign_of_work,
             };
             tokio::select! {
                 biased;
@@ -327,11 +345,11 @@ impl<'a> Workers<'a> {
     ///
     /// The stay ends when a worker last became free after all had been busy. Returns 0 if they never were, since a
     /// consumer with a free worker holds nothing back.
-    fn held(&mut self, message: &Envelope, now: Nanos) -> Nanos {
+    fn time_held_in_prefetch(&mut self, message: &Envelope, now: Nanos) -> Nanos {
         if !self.can_hold_back {
             return 0;
         }
-        let Some((freed, _)) = self.busy_until else { return 0 };
+        let Some(AllBusy { until: freed, .. }) = self.all_busy else { return 0 };
         let available = message.due + clock::nanos(self.jobs.settings.delay.0);
         // The prefetch had no room for this message before the oldest of the recent jobs began.
         let had_room_at = self.recent_starts.front().copied().unwrap_or(0);
@@ -345,7 +363,7 @@ impl<'a> Workers<'a> {
 
     /// Gives a delivery to a free worker. A delivery that is not an intact message of this trial is only acknowledged.
     fn begin_work(&mut self, job: Box<dyn Job>) {
-        let Some(mut message) = self.open(&*job) else {
+        let Some(mut message) = self.check_delivery(&*job) else {
             self.answering.push(job.ack());
             return;
         };
@@ -354,10 +372,10 @@ impl<'a> Workers<'a> {
             message.due = clock.due(&message);
         }
         let began = clock::now();
-        let is_cleared = self.jobs.clears(message.phase.into());
+        let is_cleared = self.jobs.is_clearing(message.phase.into());
         // After the load, watch how long the clearing takes. If it is slow, `work` may subscribe with a larger
         // prefetch.
-        if is_cleared && self.jobs.only_clears() {
+        if is_cleared && self.jobs.is_only_clearing() {
             let clears_since = *self.clears_since.get_or_insert(began);
             self.clears_slowly = began - clears_since > clock::nanos(SLOW_CLEARING);
         }
@@ -368,12 +386,16 @@ impl<'a> Workers<'a> {
             group: self.spec.group,
             consumer: self.number,
             began,
-            held: if deliveries == 1 && !is_cleared { self.held(&message, began) } else { 0 },
+            held: if deliveries == 1 && !is_cleared {
+                self.time_held_in_prefetch(&message, began)
+            } else {
+                0
+            },
             is_cleared,
             deliveries,
             has_failed: false,
         };
-        let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
+        let Begun { is_first, work } = self.jobs.tally.lock().begin(&attempt);
         if is_first {
             self.spec.ledger.lock().check_order(&message, job.redelivered());
             self.note_delivery(&message, job.partition(), began);
@@ -396,7 +418,7 @@ impl<'a> Workers<'a> {
         // The work counts as activity until its end, so that the drain keeps waiting.
         self.spec.last_received.fetch_max(end, Relaxed);
         self.arrivals += 1;
-        self.working.insert((end, self.arrivals), (attempt, began + work, job));
+        self.working.insert((end, self.arrivals), InWork { attempt, planned_end: began + work, job });
     }
 
     /// Records the first delivery of a job: it leaves the backlog, and shows that its topic or partition is being
@@ -404,10 +426,10 @@ impl<'a> Workers<'a> {
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
         self.spec.recorder.lock().begin_job(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
-        let busy_until = match self.busy_until {
+        let busy_until = match self.all_busy {
             // With faults, a wait behind another partition's job may hide an outage of this partition, so only a job of
             // the same partition excuses it. Without faults, any job does.
-            Some((until, of_job)) if of_job == partition || !self.config.profile.has_faults() => until,
+            Some(busy) if busy.partition == partition || !self.config.profile.has_faults() => busy.until,
             _ => 0,
         };
         route.note_success(partition, message.due.max(busy_until), now);
@@ -415,7 +437,7 @@ impl<'a> Workers<'a> {
 
     /// Returns the envelope of a delivery, if it is an intact message of this trial. Otherwise counts the delivery in
     /// the ledger as corrupted or stray, and returns `None`.
-    fn open(&self, job: &dyn Job) -> Option<Envelope> {
+    fn check_delivery(&self, job: &dyn Job) -> Option<Envelope> {
         let mut ledger = self.spec.ledger.lock();
         let profile = &self.config.profile;
         let stamped = profile.workload.stamp.find(job.message());
@@ -456,13 +478,13 @@ impl<'a> Workers<'a> {
             key: self.jobs.keys.get(attempt.message.key as usize).cloned().unwrap_or_default(),
             attempt: self.jobs.tally.lock().number_of(&attempt),
         });
-        self.handling.push(Box::pin(async move { (attempt, call.await, job) }));
+        self.handling.push(Box::pin(async move { Handled { attempt, result: call.await, job } }));
     }
 
     /// Ends an attempt for which the handler has returned. If the handler's error can become neither a retry nor an
     /// allowed dead letter, the run fails.
     fn end_handling(&mut self, handled: Handled) {
-        let (attempt, result, job) = handled;
+        let Handled { attempt, result, job } = handled;
         let jobs = self.jobs;
         let now = clock::now();
         let mut tally = jobs.tally.lock();
@@ -471,7 +493,7 @@ impl<'a> Workers<'a> {
         drop(tally);
 
         // Why a failure of this attempt would fail the run; `None` if it would not.
-        let why_last = match ending {
+        let why_fatal = match ending {
             Ending::DeadLetter if jobs.handler.as_ref().is_some_and(Handler::allows_dead_letters) => None,
             Ending::DeadLetter => Some(format!("in attempt {number}, its last")),
             Ending::Retry if jobs.abilities.retry.is_none() => {
@@ -480,32 +502,32 @@ impl<'a> Workers<'a> {
             _ => None,
         };
         if let Err(error) = result
-            && let Some(why) = why_last
+            && let Some(why) = why_fatal
             && let Some(handler) = &jobs.handler
         {
             handler.fail(&format!("failed a job {why}: {error}"));
             // The trial is void, and may have no queue for dead letters. So the message is only acknowledged.
             ending = Ending::Cleared;
         }
-        self.answer(attempt.message, ending, job, now);
+        self.finish_attempt(attempt.message, ending, job, now);
     }
 
     /// Ends the simulated work that is over by `now`.
     fn end_work(&mut self, now: Nanos) {
         while let Some(first) = self.working.first_entry().filter(|first| first.key().0 <= now) {
-            let ((end, _), (attempt, planned, job)) = first.remove_entry();
+            let ((end, _), InWork { attempt, planned_end, job }) = first.remove_entry();
             self.overrun.add(now - end);
-            let ending = self.jobs.tally.lock().end(&attempt, planned, now);
-            self.answer(attempt.message, ending, job, now);
+            let ending = self.jobs.tally.lock().end(&attempt, planned_end, now);
+            self.finish_attempt(attempt.message, ending, job, now);
         }
     }
 
     /// Records how an attempt ended, and starts the answer to the queue: an acknowledgement, a retry or a dead letter.
-    fn answer(&mut self, message: Envelope, ending: Ending, job: Box<dyn Job>, now: Nanos) {
+    fn finish_attempt(&mut self, message: Envelope, ending: Ending, job: Box<dyn Job>, now: Nanos) {
         let in_work_with_this = self.working.len() + self.handling.len() + 1;
         // If all workers were busy until now, the next job's wait up to here is not the server's doing.
         if in_work_with_this >= self.jobs.settings.concurrency as usize {
-            self.busy_until = Some((now, job.partition()));
+            self.all_busy = Some(AllBusy { until: now, partition: job.partition() });
         }
         let jobs = self.jobs;
         let spec = &self.spec;
@@ -543,7 +565,7 @@ impl<'a> Workers<'a> {
             }
             Ending::Duplicate | Ending::DeadLetterAgain => job.ack(),
             Ending::DeadLetter => Box::pin(async move {
-                jobs.dead_letter(job.message()).await;
+                jobs.publish_dead_letter(job.message()).await;
                 job.ack().await
             }),
         };
