@@ -63,7 +63,7 @@ impl Plan {
         self.place.fill(&mut place);
         let mut request =
             SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage::new)?;
-        place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
+        place.apply(&mut profile, std::slice::from_mut(&mut request), Remarks(&say))?;
         request.omit_needless_ids(&profile, &profile, &[]);
         if let Some(reason) = profile.consumer.as_ref().and_then(Consumer::needs_one_shard) {
             return Err(Usage::new(format!("a plan for shards does not go with {reason}")).into());

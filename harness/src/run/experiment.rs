@@ -1,15 +1,17 @@
 //! Turns a [`Request`] into an [`Experiment`], and checks all that needs no server. Begin to read at `resolve`.
 //!
 //! A flag like `--rate`, `--set`, each value of `--sweep` and a method like `LoadTest::rate` all become an `Assignment`: a key,
-//! its value, and where it came from. `assignment::apply` sets such keys, and `key_flags` lists the keys that have a flag.
+//! its value, and where it came from. `assignment::apply` sets such keys. `key_flags` lists the flags that set the profile's key
+//! of their name. `servers`, `pipeline` and `service` make the assignments of the flags that concern single subjects.
 //!
 //! A module imports only from those before it in this table, and `tests` checks that.
 //!
 //! | modules | what they do |
 //! |---|---|
 //! | `usage` `command_line` `secrets` `record` | Word the errors, the commands and the record, without secrets. |
+//! | `key` `key_flags` `assignment` | Find a key, and set it. |
 //! | `room` `scenario` `gates` `gate_options` `servers` `targets` `placement` | Describe the machines, servers, faults and gates. |
-//! | `key` `key_flags` `assignment` `load` `caller` | Say what the user changes in the profile. |
+//! | `load` `caller` | Say what the user changes in the profile. |
 //! | `probe` `curve` `workers` `point` | Describe a point, which is one complete load, and the loads that follow from it. |
 //! | `systems` `faults` `platform` `checks` `standard` `modest_load` | Fit a load to its subjects, and refuse one that cannot run. |
 //! | `builder` `set` `sweep` `question` | Build the points, and add what is asked about each. |

@@ -7,7 +7,9 @@ use clap::{ArgGroup, Args};
 use queuebench_harness::profile::MessageSource;
 use queuebench_harness::subject::service::{Expectation, IdPlace, Then};
 use queuebench_harness::units::Span;
+use toml::Value;
 
+use crate::run::experiment::assignment::{Assignment, Origin};
 use crate::run::experiment::service::ServiceOptions;
 
 /// The messages of a service, where they go, and what shows that it is done with them.
@@ -75,22 +77,44 @@ impl ServiceFlags {
             headers: self.header.into_iter().collect(),
             fill_binary: self.fill_binary,
         };
+        let settings = [
+            text("to", Some(self.to)),
+            text("field", self.field),
+            text("group", self.group),
+            text("dead_letters", self.dead_letters),
+            text("results", self.results),
+            text("results_key", self.results_key),
+            text("match", self.id_place),
+            text("timeout", self.timeout),
+            list("then", &self.then),
+            list("expect", &self.expect),
+            count("results_per_message", self.results_per_message),
+        ];
         ServiceOptions {
-            to: self.to,
+            settings: settings.into_iter().flatten().collect(),
             message,
-            field: self.field,
-            group: self.group,
-            then: self.then,
-            dead_letters: self.dead_letters,
-            results: self.results,
-            id_place: self.id_place,
-            expect: self.expect,
-            results_per_message: self.results_per_message,
-            results_key: self.results_key,
-            timeout: self.timeout,
-            drain_deadline: self.drain_deadline,
+            drain_deadline: text("drain_deadline", self.drain_deadline),
         }
     }
+}
+
+/// The assignment of a flag whose key takes a string, or `None` if the flag was not given.
+fn text(key: &str, given: Option<impl ToString>) -> Option<Assignment> {
+    given.map(|value| Assignment::new(key, value.to_string().into(), Origin::Flag))
+}
+
+/// The same for a key that takes a list of strings.
+fn list(key: &str, given: &[impl ToString]) -> Option<Assignment> {
+    if given.is_empty() {
+        return None;
+    }
+    let items = given.iter().map(|item| item.to_string().into()).collect();
+    Some(Assignment::new(key, Value::Array(items), Origin::Flag))
+}
+
+/// The same for a key that takes a number.
+fn count(key: &str, given: Option<NonZeroU32>) -> Option<Assignment> {
+    given.map(|count| Assignment::new(key, count.get().into(), Origin::Flag))
 }
 
 fn at_least_one(text: &str) -> Result<NonZeroU32, &'static str> {

@@ -5,7 +5,8 @@ use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{SettingsError, SubjectRequest};
 use toml::Value;
 
-use super::key::Key;
+use super::command_line::flag;
+use super::key::{Key, Place};
 use super::key_flags::KeyFlag;
 use super::usage::{Names, Usage};
 
@@ -21,6 +22,18 @@ pub(crate) struct Assignment {
     /// The value as a command line has it.
     pub(super) text: String,
     pub(super) origin: Origin,
+    reach: Reach,
+}
+
+/// Which table an assignment's key is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reach {
+    /// The one that the key's name leads to.
+    ByName,
+    /// That of the subject at this index.
+    Subject(usize),
+    /// That of the subject at this index, unless it has the key already.
+    DefaultOfSubject(usize),
 }
 
 /// Where an assignment came from. An error names that.
@@ -28,6 +41,8 @@ pub(crate) struct Assignment {
 pub(crate) enum Origin {
     /// The flag with the key's name.
     Flag,
+    /// This flag, whose key has another name.
+    OtherFlag(&'static str),
     /// This method of `LoadTest`.
     Method(&'static str),
     Set,
@@ -41,11 +56,17 @@ struct Unreadable(String);
 
 impl Assignment {
     pub(crate) fn new(key: &str, value: Value, origin: Origin) -> Self {
-        let text = match &value {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        Self { key: key.to_owned(), value, text, origin }
+        Self { key: key.to_owned(), text: text_of(&value), value, origin, reach: Reach::ByName }
+    }
+
+    /// Makes it set a key of the subject at `index`.
+    pub(super) fn for_subject(self, index: usize) -> Self {
+        Self { reach: Reach::Subject(index), ..self }
+    }
+
+    /// Makes it set a key of the subject at `index`, unless the profile has given the subject that key.
+    pub(super) fn default_for_subject(self, index: usize) -> Self {
+        Self { reach: Reach::DefaultOfSubject(index), ..self }
     }
 
     /// Parses `text` with the parser of `flag`. The error says what is wrong with the text.
@@ -55,7 +76,13 @@ impl Assignment {
 
     /// Reads `text` as TOML, or else as a string.
     pub(super) fn from_text(key: &str, text: &str, origin: Origin) -> Self {
-        Self { key: key.to_owned(), value: read_value(text), text: text.to_owned(), origin }
+        Self {
+            key: key.to_owned(),
+            value: read_value(text),
+            text: text.to_owned(),
+            origin,
+            reach: Reach::ByName,
+        }
     }
 
     /// Splits the `KEY=VALUE` of `--set`. Without a `=`, key and value are both empty. `take_flags_from_set` refuses
@@ -80,10 +107,20 @@ impl Assignment {
         format!("{}={}", self.key, self.text)
     }
 
+    /// The flag with the key's name and this value, with a space in front. A list repeats the flag for each item.
+    pub(super) fn flag_words(&self) -> String {
+        let name = flag_of_key(&self.key);
+        match &self.value {
+            Value::Array(items) => items.iter().map(|item| flag(&name, &text_of(item))).collect(),
+            _ => flag(&name, &self.text),
+        }
+    }
+
     /// Returns what the user wrote to make this assignment, like `--rate`, `.rate()` or `--set rate`.
     pub(super) fn name(&self, names: &Names) -> String {
         match self.origin {
-            Origin::Flag => format!("--{}", self.key),
+            Origin::Flag => format!("--{}", flag_of_key(&self.key)),
+            Origin::OtherFlag(name) => format!("--{name}"),
             Origin::Method(method) => format!(".{method}()"),
             Origin::Set => format!("--set {}", self.key),
             Origin::Sweep => format!("{} {}", names.sweep, self.key),
@@ -97,7 +134,27 @@ impl Assignment {
 
     /// Finds the place in the profile or in the subjects that the assignment's key means. Refuses an unknown key.
     pub(super) fn find_key(&self, profile: &Profile, subjects: &[SubjectRequest]) -> Result<Key, Usage> {
-        Key::find(&self.key, profile, subjects).map_err(|reason| self.refuse(&reason))
+        let indices = match self.reach {
+            Reach::ByName => {
+                return Key::find(&self.key, profile, subjects).map_err(|reason| self.refuse(&reason));
+            }
+            Reach::DefaultOfSubject(index) if subjects[index].overrides.contains_key(&self.key) => Vec::new(),
+            Reach::Subject(index) | Reach::DefaultOfSubject(index) => vec![index],
+        };
+        Ok(Key { place: Place::Subjects(indices), path: vec![self.key.clone()] })
+    }
+}
+
+/// The name of the flag that is called after this key, like `dead-letters` for `dead_letters`.
+pub(super) fn flag_of_key(key: &str) -> String {
+    key.replace('_', "-")
+}
+
+/// A value as a command line has it: a string has no quotes.
+fn text_of(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
     }
 }
 
@@ -124,7 +181,7 @@ pub(super) fn apply(
         if let Err(reason) = key.set(&assignment.value, profile, subjects) {
             // `choose_reading` recognises `Unreadable` by its type, and then prefers a more telling error.
             return Err(match assignment.origin {
-                Origin::Flag | Origin::Method(_) => assignment.refuse(&reason).into(),
+                Origin::Flag | Origin::OtherFlag(_) | Origin::Method(_) => assignment.refuse(&reason).into(),
                 Origin::Set | Origin::Sweep => Unreadable(reason).into(),
             });
         }
@@ -132,11 +189,15 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Sets keys as `apply` does, but later errors of the profile still name the lines of its file. Use it for keys that
-/// leave the load as the file describes it.
-pub(super) fn apply_keeping_lines(assignments: &[Assignment], profile: &mut Profile) -> anyhow::Result<()> {
+/// Sets keys as `apply` does, but later errors of the profile still name the lines of its file. Use it for the flags
+/// that do not make a load of its own out of the profile, like `--trials` and `--replicas`.
+pub(super) fn apply_keeping_lines(
+    assignments: &[Assignment],
+    profile: &mut Profile,
+    subjects: &mut [SubjectRequest],
+) -> anyhow::Result<()> {
     let before = profile.clone();
-    apply(assignments, profile, &mut [])?;
+    apply(assignments, profile, subjects)?;
     profile.keep_source_of(&before);
     Ok(())
 }

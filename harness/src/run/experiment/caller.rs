@@ -48,7 +48,7 @@ impl Caller {
             let message = ".max_attempts() and .backoff() need jobs that can fail: give .handler()";
             return Err(Usage::new(message).into());
         }
-        assignment::apply_keeping_lines(keys, profile)?;
+        assignment::apply_keeping_lines(keys, profile, &mut [])?;
         self.place_faults(profile)?;
         if let Some(handler) = &self.user_code.handler {
             profile.use_handler(handler.allows_dead_letters());

@@ -8,6 +8,7 @@ use queuebench_harness::subject::SubjectRequest;
 use queuebench_harness::units::{Rate, Span};
 
 use super::assignment::{self, Assignment, Origin};
+use super::command_line::Flags;
 use super::key::Key;
 use super::key_flags::{KeyFlag, Scope, SystemKind};
 use super::scenario::Scenario;
@@ -79,6 +80,14 @@ impl LoadOptions {
         KeyFlag::in_scope(scope).filter_map(|flag| self.get(flag.key)).cloned().collect()
     }
 
+    /// Writes each assignment into `flags`, as its own flag or as a `--set`.
+    pub(super) fn write_into(&self, flags: &mut Flags) {
+        for assignment in [self.flags(Scope::Load), self.flags(Scope::Run)].concat() {
+            flags.replace(&assignment.key, [&assignment.text]);
+        }
+        flags.replace("set", self.set.iter().map(Assignment::word));
+    }
+
     /// Returns the assignments to keys that have no flag, which only a method of `LoadTest` makes.
     pub(super) fn without_flag(&self) -> Vec<Assignment> {
         self.assignments.iter().filter(|it| KeyFlag::named(&it.key).is_none()).cloned().collect()
@@ -131,7 +140,7 @@ impl LoadOptions {
     /// replaces `auto`.
     pub(super) fn apply_flags_of_run(&self, profile: &mut Profile) -> anyhow::Result<()> {
         let flags = self.flags(Scope::Run);
-        assignment::apply_keeping_lines(&flags, profile)?;
+        assignment::apply_keeping_lines(&flags, profile, &mut [])?;
         if !self.sweep.is_empty() && profile.trials == Profile::AUTO_TRIALS {
             profile.trials = SWEEP_TRIALS;
         }

@@ -8,6 +8,7 @@ use queuebench_harness::subject::{Backend, BackendName, SubjectRequest};
 use queuebench_harness::units::Span;
 use queuebench_queue::Durability;
 
+use super::assignment::{self, Assignment, Origin};
 use super::command_line::flag;
 use super::compare::{list, or_usual};
 use super::draft::Draft;
@@ -36,14 +37,16 @@ impl PipelineOptions {
         load: &LoadOptions,
         durability: Option<Durability>,
     ) -> anyhow::Result<Draft> {
-        if let Some(minutes) = self.soak
-            && let Some(phase) = profile.phases.last_mut()
-        {
-            phase.duration = Span(Duration::from_secs(minutes * 60));
+        if let Some(minutes) = self.soak {
+            let key = format!("phase.{}.duration", profile.phases.len());
+            let duration = Span(Duration::from_secs(minutes * 60)).to_string();
+            let soak = Assignment::new(&key, duration.into(), Origin::OtherFlag("soak"));
+            assignment::apply_keeping_lines(&[soak], &mut profile, &mut [])?;
             profile.check()?;
         }
         let backends = or_usual(backends, &Backend::COMPARED);
-        let subjects = self.with_processors(pipelines_over(&backends, &profile, durability)?)?;
+        let pipelines = pipelines_over(&backends, &profile, durability)?;
+        let subjects = self.with_processors(pipelines, &mut profile)?;
 
         let mut command = format!("compare pipeline --backends {}", list(&backends));
         match self.soak {
@@ -60,22 +63,29 @@ impl PipelineOptions {
     }
 
     /// Makes a variant of each pipeline for each count of `--processors`.
-    fn with_processors(&self, pipelines: Vec<SubjectRequest>) -> Result<Vec<SubjectRequest>, Usage> {
+    fn with_processors(
+        &self,
+        pipelines: Vec<SubjectRequest>,
+        profile: &mut Profile,
+    ) -> anyhow::Result<Vec<SubjectRequest>> {
         if self.processors.is_empty() {
             return Ok(pipelines);
         }
         let mut variants: Vec<SubjectRequest> = Vec::new();
+        let mut assignments = Vec::new();
         for pipeline in &pipelines {
             for &count in &self.processors {
                 let mut variant = pipeline.clone();
                 variant.name = format!("{}-x{count}", pipeline.name);
-                variant.overrides.insert("processors".to_owned(), toml::Value::Integer(count.into()));
                 if variants.iter().any(|earlier| earlier.name == variant.name) {
-                    return Err(Usage::new(format!("--processors names {count} twice")));
+                    return Err(Usage::new(format!("--processors names {count} twice")).into());
                 }
+                let processors = Assignment::new("processors", i64::from(count).into(), Origin::Flag);
+                assignments.push(processors.for_subject(variants.len()));
                 variants.push(variant);
             }
         }
+        assignment::apply_keeping_lines(&assignments, profile, &mut variants)?;
         Ok(variants)
     }
 }

@@ -280,7 +280,7 @@ impl Request {
         Ok(gates)
     }
 
-    /// Applies the options that set no key of the load: a bench's choice of subjects, the servers' options and the
+    /// Applies the options that leave the load as it is: a bench's choice of subjects, the servers' options and the
     /// hosts of `--on`. It also fits the objective to the subjects, and the default profile's length to the run.
     fn fit(&mut self, draft: &mut Draft, gates: &mut Gates, remarks: Remarks<'_>) -> anyhow::Result<()> {
         let Draft { subjects, profile, task, .. } = draft;
@@ -293,7 +293,7 @@ impl Request {
         self.refuse_what_a_sweep_cannot_honour()?;
         service::check_flags(&self.load, self.servers.sources.via, subjects)?;
         // Gives the subjects the values of `--at`, `--allow-harm` and `--replicas`.
-        self.servers.apply(subjects, remarks)?;
+        self.servers.apply(profile, subjects, remarks)?;
         systems::warn_of_bare_queues(profile, subjects, remarks);
         let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
         // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{Backend, BackendName, Deployment, Part, Replicas, SubjectRequest};
 use queuebench_queue::Durability;
 use queuebench_stores::cluster::ClusterConfig;
 use queuebench_testcontainers::{External, Server, Via};
 
+use super::assignment::{self, Assignment, Origin};
 use super::usage::{Remarks, Usage};
 
 /// The environment variable that stands in for `--data-dir`.
@@ -86,22 +88,25 @@ impl ServerOptions {
     /// Gives the subjects what `--at`, `--allow-harm` and `--replicas` say.
     pub(crate) fn apply(
         &mut self,
+        profile: &mut Profile,
         subjects: &mut [SubjectRequest],
         remarks: Remarks<'_>,
-    ) -> Result<(), Usage> {
-        self.read_addresses(subjects)?;
-        self.settle_harm(subjects)?;
-        match self.replicas {
-            Some(replicas) => set_replicas(subjects, replicas, remarks),
-            None => Ok(()),
+    ) -> anyhow::Result<()> {
+        let mut assignments = self.read_addresses(subjects)?;
+        assignments.extend(self.harm_assignments(subjects)?);
+        if let Some(replicas) = self.replicas {
+            assignments.extend(replica_assignments(subjects, replicas, remarks)?);
         }
+        assignment::apply_keeping_lines(&assignments, profile, subjects)
     }
 
-    /// Gives the subjects what `--allow-harm` says. People share profiles, so one that allows harm by itself is refused.
-    fn settle_harm(&self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
-        for subject in subjects {
+    /// What `--allow-harm` gives the subjects. People share profiles, so one that allows harm by itself is refused.
+    fn harm_assignments(&self, subjects: &[SubjectRequest]) -> Result<Vec<Assignment>, Usage> {
+        let mut assignments = Vec::new();
+        for (index, subject) in subjects.iter().enumerate() {
             if self.allow_harm {
-                subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
+                let allowed = Assignment::new(Deployment::ALLOW_HARM, true.into(), Origin::Flag);
+                assignments.push(allowed.default_for_subject(index));
             } else if Deployment::allows_harm(subject)
                 || subject.children().iter().any(Deployment::allows_harm)
             {
@@ -112,29 +117,31 @@ impl ServerOptions {
                 )));
             }
         }
-        Ok(())
+        Ok(assignments)
     }
 
-    /// Gives each address of `--at` to the subject that it names, or else to its kind of server.
-    fn read_addresses(&mut self, subjects: &mut [SubjectRequest]) -> Result<(), Usage> {
+    /// Returns an assignment for each value of `--at` that names a subject. The others name a kind of server, which
+    /// has no key, and go into `sources`.
+    fn read_addresses(&mut self, subjects: &[SubjectRequest]) -> Result<Vec<Assignment>, Usage> {
+        let mut assignments = Vec::new();
         for text in &self.at {
             let (name, address) = split_at(text);
             // A name that is both a subject's and a kind of server's means the kind of server.
             if name.parse::<Server>().is_err()
-                && let Some(subject) = subjects.iter_mut().find(|subject| subject.name == name)
+                && let Some(index) = subjects.iter().position(|subject| subject.name == name)
             {
                 let address = match address {
                     Some(address) => address.to_owned(),
-                    None => address_in_variable_of(subject)?,
+                    None => address_in_variable_of(&subjects[index])?,
                 };
-                subject.overrides.insert("at".to_owned(), address.into());
+                assignments.push(Assignment::new("at", address.into(), Origin::Flag).for_subject(index));
                 continue;
             }
             self.sources
                 .given
                 .push(named_server(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?);
         }
-        Ok(())
+        Ok(assignments)
     }
 
     /// Returns a backend for each server that `--at` names, if any of them is not among the queues that are compared by
@@ -153,9 +160,13 @@ impl ServerOptions {
     }
 }
 
-/// Applies `--replicas`: gives that many replicas, members or nodes to each subject that can have them, unless its
+/// What `--replicas` sets: that many replicas, members or nodes for each subject that can have them, unless its
 /// table in the profile sets the number. Fails if more than one is asked for and no subject can have them.
-fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<'_>) -> Result<(), Usage> {
+fn replica_assignments(
+    subjects: &[SubjectRequest],
+    replicas: u8,
+    remarks: Remarks<'_>,
+) -> Result<Vec<Assignment>, Usage> {
     let can_have_more = subjects.iter().any(|subject| {
         subject.backend.takes_replicas() || subject.backend.traits().replicas == Replicas::Nodes
     });
@@ -170,35 +181,35 @@ fn set_replicas(subjects: &mut [SubjectRequest], replicas: u8, remarks: Remarks<
             )
         }));
     }
-    for subject in subjects {
-        let kind = subject.backend.traits().replicas;
-        if kind == Replicas::Nodes {
-            set_nodes(subject, replicas, remarks);
-            continue;
-        }
-        // Only a store has more than one by default, so `--replicas 1` changes nothing for other subjects.
-        if replicas == 1 && kind != Replicas::Members {
-            continue;
-        }
-        if subject.backend.takes_replicas() {
-            subject.overrides.entry("replicas").or_insert(replicas.into());
-        } else {
-            remarks.warn(&format!("--replicas does not apply to {}", subject.name));
+    let mut assignments = Vec::new();
+    for (index, subject) in subjects.iter().enumerate() {
+        for key in keys_of_replicas(subject, replicas, remarks) {
+            let count = Assignment::new(key, replicas.into(), Origin::OtherFlag("replicas"));
+            assignments.push(count.default_for_subject(index));
         }
     }
-    Ok(())
+    Ok(assignments)
 }
 
-/// Gives a cluster `count` nodes, unless its table sets their number.
-fn set_nodes(cluster: &mut SubjectRequest, count: u8, remarks: Remarks<'_>) {
-    if cluster.overrides.contains_key("nodes") {
-        remarks.warn(&format!("--replicas does not apply to {}, whose table sets `nodes`", cluster.name));
-        return;
-    }
-    cluster.overrides.insert("nodes".to_owned(), count.into());
-    // A cluster with fewer nodes than its replication factor assigns no partitions.
-    if u16::from(count) < ClusterConfig::default().replication_factor {
-        cluster.overrides.entry("replication_factor").or_insert(count.into());
+/// The keys of a subject that `--replicas COUNT` stands for. Warns if the flag is lost on the subject.
+fn keys_of_replicas(subject: &SubjectRequest, count: u8, remarks: Remarks<'_>) -> &'static [&'static str] {
+    match subject.backend.traits().replicas {
+        Replicas::Nodes if subject.overrides.contains_key("nodes") => {
+            remarks.warn(&format!("--replicas does not apply to {}, whose table sets `nodes`", subject.name));
+            &[]
+        }
+        // A cluster with fewer nodes than its replication factor assigns no partitions.
+        Replicas::Nodes if u16::from(count) < ClusterConfig::default().replication_factor => {
+            &["nodes", "replication_factor"]
+        }
+        Replicas::Nodes => &["nodes"],
+        // Only a store has more than one by default, so `--replicas 1` changes nothing for other subjects.
+        kind if count == 1 && kind != Replicas::Members => &[],
+        _ if subject.backend.takes_replicas() => &["replicas"],
+        _ => {
+            remarks.warn(&format!("--replicas does not apply to {}", subject.name));
+            &[]
+        }
     }
 }
 

@@ -1,17 +1,17 @@
 //! `queuebench load`, and what a run checks and says about the services of a profile. A service is the user's own
 //! consumer, which runs already behind a broker.
 
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use queuebench_harness::profile::{MessageSource, Profile};
-use queuebench_harness::subject::service::{Expectation, IdPlace, ServiceConfig, Then, show};
+use queuebench_harness::subject::service::{ServiceConfig, show};
 use queuebench_harness::subject::{Backend, SubjectRequest};
 use queuebench_harness::units::Span;
 use queuebench_queue::service::ALL_KEYS;
 use queuebench_testcontainers::{Server, Via};
 use toml::Value;
 
+use super::assignment::{self, Assignment, Origin, flag_of_key};
 use super::command_line::flag;
 use super::draft::Draft;
 use super::key_flags::SystemKind;
@@ -39,22 +39,14 @@ duration = "1m"
 /// How long a run waits for a group that commits. Kafka Connect does so every 60 s.
 const NEXT_COMMIT: Duration = Duration::from_secs(75);
 
-/// Each option but the message and the deadline sets the subject's key of the same name.
+/// What the flags of `load` set.
 #[derive(Debug, Default)]
 pub(crate) struct ServiceOptions {
-    pub(crate) to: String,
+    /// The keys of the service, in the order in which a command has their flags.
+    pub(crate) settings: Vec<Assignment>,
+    /// The value of `workload.message`, which four flags make up.
     pub(crate) message: MessageSource,
-    pub(crate) field: Option<String>,
-    pub(crate) group: Option<String>,
-    pub(crate) then: Vec<Then>,
-    pub(crate) dead_letters: Option<String>,
-    pub(crate) results: Option<String>,
-    pub(crate) id_place: Option<IdPlace>,
-    pub(crate) expect: Vec<Expectation>,
-    pub(crate) results_per_message: Option<NonZeroU32>,
-    pub(crate) results_key: Option<String>,
-    pub(crate) timeout: Option<Span>,
-    pub(crate) drain_deadline: Option<Span>,
+    pub(crate) drain_deadline: Option<Assignment>,
 }
 
 impl ServiceOptions {
@@ -74,11 +66,17 @@ impl ServiceOptions {
                 return Err(Usage::new("load needs --rate, like 500/s, or a --profile with phases").into());
             }
         };
-        profile.set_message(self.message.clone());
+        profile.make_room_for_message();
+        let message = Value::try_from(&self.message)?;
+        let mut assignments =
+            vec![Assignment::new("workload.message", message, Origin::OtherFlag("message"))];
+        assignments.extend(self.drain_deadline.clone());
+        assignment::apply_keeping_lines(&assignments, &mut profile, &mut [])?;
         load.apply_flags_of_run(&mut profile)?;
-        if let Some(deadline) = self.drain_deadline {
-            profile.drain_deadline = deadline;
-        } else if let Some(Span(timeout)) = self.timeout {
+        if self.drain_deadline.is_none()
+            && let Some(timeout) = self.setting("timeout")
+        {
+            let Span(timeout) = timeout.parse()?;
             profile.drain_deadline.0 = profile.drain_deadline.0.max(timeout * 2);
         }
         profile.check()?;
@@ -91,8 +89,8 @@ impl ServiceOptions {
         name: Option<&str>,
         mut profile: Profile,
         servers: &ServerOptions,
-    ) -> Result<Draft, Usage> {
-        let subject = self.subject(&profile, servers)?;
+    ) -> anyhow::Result<Draft> {
+        let subject = self.subject(&mut profile, servers)?;
         if let Some(config) = subject.service() {
             let commits = config.group.is_some() && config.terms().commits;
             // The group's progress shows only when it commits, so the default drain must last until its next commit.
@@ -100,51 +98,37 @@ impl ServiceOptions {
                 profile.drain_deadline.0 = profile.drain_deadline.0.max(NEXT_COMMIT);
             }
             if let Some((key, reason)) = config.problem(&profile) {
-                return Err(Usage::new(format!("--{} {reason}", flag_of_key(key))));
+                let flag = if key == "server" { "at".to_owned() } else { flag_of_key(key) };
+                return Err(Usage::new(format!("--{flag} {reason}")).into());
             }
         }
         Ok(Draft::rounds(COMPARED, vec![subject], profile, self.command(name)))
     }
 
     /// Makes the subject that stands for the service, from its broker and the flags.
-    fn subject(&self, profile: &Profile, servers: &ServerOptions) -> Result<SubjectRequest, Usage> {
+    fn subject(&self, profile: &mut Profile, servers: &ServerOptions) -> anyhow::Result<SubjectRequest> {
         let (server, backend) = broker(servers)?;
         // The profile's table for the broker has the settings of its client.
-        let mut overrides = SubjectRequest::new(server.name(), profile, None).map_err(Usage::new)?.overrides;
-        overrides.insert("server".to_owned(), server.name().into());
-        for (key, value) in self.settings() {
-            overrides.insert(key.to_owned(), value);
-        }
-        Ok(SubjectRequest { name: self.subject_name(), backend, durability: servers.durability, overrides })
+        let overrides = SubjectRequest::new(server.name(), profile, None).map_err(Usage::new)?.overrides;
+        let mut subject =
+            SubjectRequest { name: self.subject_name(), backend, durability: servers.durability, overrides };
+        let mut assignments =
+            vec![Assignment::new("server", server.name().into(), Origin::OtherFlag("at")).for_subject(0)];
+        assignments.extend(self.settings.iter().map(|setting| setting.clone().for_subject(0)));
+        assignment::apply_keeping_lines(&assignments, profile, std::slice::from_mut(&mut subject))?;
+        Ok(subject)
     }
 
-    /// The subject's keys that the flags set, with their values.
-    fn settings(&self) -> Vec<(&'static str, Value)> {
-        let settings = [
-            ("to", Some(self.to.clone().into())),
-            ("field", self.field.clone().map(Value::from)),
-            ("group", self.group.clone().map(Value::from)),
-            ("dead_letters", self.dead_letters.clone().map(Value::from)),
-            ("results", self.results.clone().map(Value::from)),
-            ("results_key", self.results_key.clone().map(Value::from)),
-            ("match", self.id_place.as_ref().map(|place| place.to_string().into())),
-            ("timeout", self.timeout.map(|span| span.to_string().into())),
-            ("then", list(&self.then)),
-            ("expect", list(&self.expect)),
-            ("results_per_message", self.results_per_message.map(|count| count.get().into())),
-        ];
-        settings.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    /// The text that a flag gives this key of the service.
+    fn setting(&self, key: &str) -> Option<&str> {
+        self.settings.iter().find(|setting| setting.key == key).map(|setting| setting.text.as_str())
     }
 
     /// Returns the `load` command that repeats the run, with the credentials in its headers hidden.
     fn command(&self, profile: Option<&str>) -> String {
         let mut command = "load".to_owned();
-        for (key, value) in self.settings() {
-            let items = if let Value::Array(items) = value { items } else { vec![value] };
-            for item in items {
-                let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
-                command += &flag(&flag_of_key(key), &text);
-            }
+        for setting in &self.settings {
+            command += &setting.flag_words();
         }
         let MessageSource { path, key, headers, fill_binary } = self.message.masked(secrets::HIDDEN);
         command += &flag("message", &path.display().to_string());
@@ -154,8 +138,8 @@ impl ServiceOptions {
         for (name, value) in headers {
             command += &flag("header", &format!("{name}={value}"));
         }
-        if let Some(deadline) = self.drain_deadline {
-            command += &flag("drain-deadline", &deadline.to_string());
+        if let Some(deadline) = &self.drain_deadline {
+            command += &deadline.flag_words();
         }
         if let Some(name) = profile {
             command += &flag("profile", name);
@@ -168,26 +152,14 @@ impl ServiceOptions {
 
     /// Names the subject after the consumer group, or else after the destination, in characters that a gate can spell.
     fn subject_name(&self) -> String {
-        let name = self.group.as_ref().unwrap_or(&self.to).rsplit('/').next().unwrap_or_default();
+        let path = self.setting("group").or(self.setting("to")).unwrap_or_default();
+        let name = path.rsplit('/').next().unwrap_or_default();
         let words =
             name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty());
         let name: String = words.collect::<Vec<_>>().join("-").to_lowercase().chars().take(40).collect();
         // `--at` and the reports would mistake a subject with a backend's name for that backend.
         if name.is_empty() || name.parse::<Backend>().is_ok() { "service".to_owned() } else { name }
     }
-}
-
-/// Makes a TOML array of the items' texts. Returns `None` for an empty list, which sets no key.
-fn list(items: &[impl ToString]) -> Option<Value> {
-    if items.is_empty() {
-        return None;
-    }
-    Some(Value::Array(items.iter().map(|item| item.to_string().into()).collect()))
-}
-
-/// The name of the flag that sets a service's key.
-fn flag_of_key(key: &str) -> String {
-    if key == "server" { "at".to_owned() } else { key.replace('_', "-") }
 }
 
 /// Returns the service's broker, and the backend for a service on it. Fails unless `--at` names exactly one.

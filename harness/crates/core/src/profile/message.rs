@@ -290,9 +290,9 @@ impl Profile {
         self.workload.message = self.workload.message.as_ref().map(|message| message.masked(mask));
     }
 
-    /// Turns the profile into a load on a service, which sends `message` in place of a generated payload.
-    pub fn set_message(&mut self, message: MessageSource) {
-        self.workload.message = Some(message);
+    /// Turns the profile into a load on a service, which sends no generated payload. The caller then sets
+    /// `workload.message`.
+    pub fn make_room_for_message(&mut self) {
         self.workload.payload = None;
         self.workload.consumers = 1;
         self.workload.stamp = Stamp::Body;

@@ -238,7 +238,8 @@ fn profile_of(source: MessageSource, count: u32) -> Profile {
     let phase = format!("[[phase]]\nname = 'p'\nmodel = 'open'\nrate = '{count}/s'\nduration = '1s'");
     let mut profile =
         Profile::parse(&format!("name = 'a'\nworkload.payload = '1KiB'\n{phase}"), "a").unwrap();
-    profile.set_message(source);
+    profile.make_room_for_message();
+    profile.workload.message = Some(source);
     profile
 }
 
