@@ -3,6 +3,7 @@
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use queuebench_reports::gate::Slo;
 
+use super::recorded::Recorded;
 use super::set;
 use crate::run::experiment::Request;
 use crate::run::experiment::assignment::{Assignment, Origin};
@@ -14,6 +15,12 @@ use crate::run::experiment::load::LoadOptions;
 pub(crate) struct LoadFlags {
     #[command(flatten)]
     keys: KeyFlags<true>,
+    #[command(flatten)]
+    objective: Recorded<ObjectiveFlags>,
+}
+
+#[derive(Debug, Args)]
+struct ObjectiveFlags {
     /// An objective, like `p99<100ms` (end to end); may be given more than once. Exit code 3 when no system meets it
     #[arg(long, value_name = "EXPR")]
     slo: Vec<Slo>,
@@ -26,8 +33,9 @@ pub(crate) struct LoadFlags {
 impl LoadFlags {
     pub(super) fn fill(self, request: &mut Request) {
         self.keys.fill(&mut request.load);
-        request.question.slo.extend(self.slo);
-        set(&mut request.question.headroom, self.headroom);
+        let objective = self.objective.record_in(&mut request.flags);
+        request.question.slo.extend(objective.slo);
+        set(&mut request.question.headroom, objective.headroom);
     }
 }
 

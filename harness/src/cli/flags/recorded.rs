@@ -45,8 +45,10 @@ impl GivenFlag {
         let values = if !flag.get_action().takes_values() {
             Vec::new()
         } else if let Ok(Some(spans)) = matches.try_get_many::<Span>(id) {
-            // A record spells a duration in one way.
+            // A record spells a duration, and a factor like `2x`, in one way.
             spans.map(Span::to_string).collect()
+        } else if let Ok(Some(factors)) = matches.try_get_many::<f64>(id) {
+            factors.map(f64::to_string).collect()
         } else {
             matches.get_raw(id)?.map(|value| value.to_string_lossy().into_owned()).collect()
         };

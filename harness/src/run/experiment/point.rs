@@ -42,6 +42,8 @@ pub(crate) struct Point {
     pub(crate) subjects: Vec<SubjectRequest>,
     /// Each subject that a swept key does not reach, with that key.
     pub(crate) ignored_keys: Vec<(String, String)>,
+    /// Whether a default like `--partitions` has followed from a swept value. A sweep over a profile would not give this load.
+    pub(crate) has_own_defaults: bool,
     pub(crate) objective: Option<Objective>,
     /// The search for the highest rate at which the objective still holds. Its time limit is that of one subject.
     pub(crate) headroom: Option<CapacityTask>,
@@ -60,6 +62,7 @@ impl Point {
             profile,
             subjects,
             ignored_keys: Vec::new(),
+            has_own_defaults: false,
             objective: None,
             headroom: None,
             curve: None,

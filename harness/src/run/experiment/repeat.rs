@@ -6,7 +6,6 @@
 use queuebench_harness::subject::SubjectRequest;
 use queuebench_testcontainers::{External, Server, Via};
 
-use super::assignment::Assignment;
 use super::command_line::{Flags, quoted};
 use super::draft::Draft;
 use super::folder_profile::Repeat;
@@ -52,13 +51,11 @@ const OUTSIDE_THE_PROFILE: &[&str] = &[
 pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -> Flags {
     let Request { load, question, servers, .. } = request;
     let mut flags = request.flags.clone();
-    for assignment in [load.flags(Scope::Load), load.flags(Scope::Run)].concat() {
-        flags.replace(&assignment.key, [&assignment.text]);
-    }
-    flags.replace("set", load.set.iter().map(Assignment::word));
+    load.write_into(&mut flags);
+    // The objective was fitted to the subjects, and the profile may have asked for a soak test.
     flags.replace("slo", &question.slo);
-    flags.replace("headroom", question.headroom);
     flags.replace("hold", question.hold);
+    // These two have a value without their flag: a default, and that of a variable.
     flags.replace("seed", [request.seed]);
     flags.replace("data-dir", servers.data_dir.as_ref().map(|folder| folder.display()));
     flags.replace("at", addresses_without_passwords(&servers.sources, &draft.subjects));
@@ -168,10 +165,16 @@ pub(super) fn in_folder(draft: &Draft, settled: &Flags, points: &[Point]) -> Rep
     point += &flags.words(&["hold"]);
     point += &flags.words(OUTSIDE_THE_PROFILE);
 
-    // The times of `--faults` depend on the phases, which a sweep may change. So a sweep's command places those faults
-    // anew, and repeats each `--set` that changes a fault.
-    flags.replace("set", settled.values("set").iter().filter(|word| is_key_of_fault(word)));
-    let sweep = format!("{point}{}{}", flags.words(FAULTS), flags.words(&["set"]));
+    let sweep = if points.iter().any(|point| point.has_own_defaults) {
+        // Defaults like `--partitions` follow from a swept value only without a profile, so the flags describe the load.
+        flags.remove("data-dir");
+        draft.command.clone() + &shared_words(&flags)
+    } else {
+        // The times of `--faults` depend on the phases, which a sweep may change. So a sweep's command places those
+        // faults anew, and repeats each `--set` that changes a fault.
+        flags.replace("set", settled.values("set").iter().filter(|word| is_key_of_fault(word)));
+        format!("{point}{}{}", flags.words(FAULTS), flags.words(&["set"]))
+    };
     Repeat { point, sweep, has_baseline: settled.has("baseline") }
 }
 

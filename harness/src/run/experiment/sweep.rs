@@ -7,7 +7,7 @@ use queuebench_harness::units::{Rate, Size, Span};
 use queuebench_queue::with_causes;
 use queuebench_reports::sweep::{AXES_MAX, Axis, POINTS_MAX, combinations, label};
 
-use super::assignment::{Assignment, Origin, choose_reading, read_value};
+use super::assignment::{self, Assignment, Origin, choose_reading, read_value};
 use super::builder::PointBuilder;
 use super::key::{Key, Place, split};
 use super::point::Point;
@@ -34,7 +34,7 @@ pub(super) fn plan(
     let keys = find_keys(&axes, builder, servers, base)?;
     let mut points = Vec::new();
     for values in combinations(&axes) {
-        let point = build_point(builder, set, &axes, &values, remarks)
+        let point = build_point(builder, set, base, &axes, &values, remarks)
             .map_err(|error| refuse_point(&axes, &values, &with_causes(&*error)))?;
         check_among_others(&point, &points, base, &axes)?;
         points.push(point);
@@ -193,6 +193,7 @@ fn find_keys(
 fn build_point(
     builder: &PointBuilder<'_>,
     set: &[Assignment],
+    base: &Point,
     axes: &[Axis],
     values: &[String],
     remarks: Remarks<'_>,
@@ -203,7 +204,22 @@ fn build_point(
     }
     let swept = choose_reading(&swept, |reading| builder.check(&builder.build(set, reading)?, remarks))?;
     // It is built anew, because a profile that was checked holds its whole trace in memory.
-    Ok(Point { values: values.to_vec(), ..builder.build(set, &swept)? })
+    let point = builder.build(set, &swept)?;
+    let has_own_defaults = builder.load.is_whole_load && !follows_from_base(&point, base, &swept);
+    Ok(Point { values: values.to_vec(), has_own_defaults, ..point })
+}
+
+/// Whether the `swept` values alone turn the load of `base` into that of `point`.
+fn follows_from_base(point: &Point, base: &Point, swept: &[Assignment]) -> bool {
+    let mut profile = base.profile.clone();
+    assignment::apply(swept, &mut profile, &mut base.subjects.clone()).is_ok()
+        && profile.workload == point.profile.workload
+        && profile.phases == point.profile.phases
+        && stated_prefetch(&profile) == stated_prefetch(&point.profile)
+}
+
+fn stated_prefetch(profile: &Profile) -> Option<u32> {
+    profile.consumer.as_ref()?.prefetch
 }
 
 /// Refuses a point that equals an `earlier` one. Also refuses a point with a link or disk fault of a kind that `base`,

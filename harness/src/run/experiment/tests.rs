@@ -153,3 +153,39 @@ fn a_setting_keeps_its_line_under_the_flags_of_the_whole_run() {
     let error = resolve(&flags).err().unwrap().to_string();
     assert!(error.contains("line 3"), "{error}");
 }
+
+#[test]
+fn the_folder_repeats_a_sweep_with_the_defaults_that_followed_from_its_values() {
+    for (sweep, has_own_defaults) in [
+        ("consumers=1,8", true),
+        ("work=1ms,20ms", true),
+        ("consumers=1,2", false),
+        ("payload=1KiB,2KiB", false),
+    ] {
+        let first = resolve(&format!("--backends memory --rate 500 --trials 1 --sweep {sweep}")).unwrap();
+        let Some(flags) = first.repeat.sweep.strip_prefix("compare queues") else {
+            assert!(!has_own_defaults && first.repeat.sweep.starts_with("run profile.toml"), "{sweep}");
+            continue;
+        };
+        assert!(has_own_defaults, "{sweep}");
+        let again = resolve(&format!("{flags} --sweep {sweep}")).unwrap();
+        assert_eq!(again.points[1].profile, first.points[1].profile);
+    }
+}
+
+#[test]
+fn replicas_yield_to_a_key_of_the_profile_and_an_address_does_not() {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    let text = "name = 'own'\nworkload.payload = '64B'\nsubjects.nats.replicas = 5\n\
+                subjects.theirs = { backend = 'nats', replicas = 1, at = '127.0.0.1:1' }\n\
+                phase = [{ name = 'load', model = 'open', rate = '10/s', duration = '1s' }]";
+    std::fs::write(&file, text).unwrap();
+    let flags =
+        "--backends nats,kafka,theirs --replicas 3 --at theirs=127.0.0.1:2 --slo p99<1s --headroom 1x";
+    let experiment = resolve(&format!("{flags} --profile {}", file.path().display())).unwrap();
+    let [nats, kafka, theirs] = &experiment.subjects[..] else { panic!("three systems") };
+    assert_eq!(nats.overrides["replicas"].as_integer(), Some(5));
+    assert_eq!(kafka.overrides["replicas"].as_integer(), Some(3));
+    assert_eq!(theirs.overrides["at"].as_str(), Some("127.0.0.1:2"));
+    assert!(experiment.command.contains(" --headroom 1 "), "{}", experiment.command);
+}
