@@ -128,7 +128,7 @@ async fn run_on(
     let measured = Box::pin(measure(&mut engine, &experiment.axes, &mut parts)).await;
     drop(table);
     // Stop every server that was started, also after an error.
-    engine.testbed.clear().await;
+    engine.testbed.stop_servers().await;
     if let Err(error) = measured {
         // The user named a destination that the server lacks. Nothing was measured, so the run leaves no folder.
         if error.is::<crate::admission::Misnamed>() {

@@ -37,25 +37,25 @@ pub(crate) mod schedule;
 pub(crate) use any_testbed::AnyTestbed;
 use journal::{Journal, summarized};
 pub(crate) use report::RunReport;
-use schedule::{Extent, Purpose, Schedule, Step, Turn};
+use schedule::{Decision, Extent, Purpose, Schedule, Step, TrialOrder};
 
 const INTERRUPTED: &str = "the run was interrupted";
 /// The reason recorded for a planned soak test that has no result. A killed run leaves this in its record.
 const ENDED_EARLY: &str = "the run ended early";
 /// The results in a terminal's table are computed again only after this many times as long as the last computation
 /// took.
-const RESULTS_PAUSES: u32 = 20;
+const TABLE_PAUSE_FACTOR: u32 = 20;
 
 pub(crate) struct Engine<'s, S> {
     pub(crate) experiment: &'s Experiment,
     pub(crate) testbed: S,
     calibration: Option<Calibration>,
     /// When the servers were built; `None` before the first stage.
-    built: Option<Instant>,
+    servers_built_at: Option<Instant>,
     trials_begun: usize,
     /// When the terminal's table may next get the results so far. `None` without a table, and in a later stage, whose
     /// record has only some of the results.
-    results_due: Option<Instant>,
+    next_table_update: Option<Instant>,
 }
 
 /// A point with the record of its trials.
@@ -66,7 +66,14 @@ pub(crate) struct Part {
 
 impl<'s, S: AnyTestbed> Engine<'s, S> {
     pub(crate) fn new(experiment: &'s Experiment, testbed: S) -> Self {
-        Self { experiment, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
+        Self {
+            experiment,
+            testbed,
+            calibration: None,
+            servers_built_at: None,
+            trials_begun: 0,
+            next_table_update: None,
+        }
     }
 
     /// Runs one stage: prepares the servers of the `parts`, and runs trials of their benchmarks for as long as the
@@ -77,15 +84,15 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         schedule: &mut dyn Schedule,
     ) -> anyhow::Result<()> {
         let mut benchmarks = self.possible_benchmarks(parts);
-        // `built` is set below, when the first stage has built the servers.
-        let is_first = self.built.is_none();
+        // `servers_built_at` is set below, when the first stage has built the servers.
+        let is_first = self.servers_built_at.is_none();
         let is_one_at_a_time = is_first && self.runs_one_at_a_time();
         let shows_results = is_first && self.testbed.ui().has_table();
-        self.results_due = if shows_results { Some(self.testbed.now()) } else { None };
+        self.next_table_update = if shows_results { Some(self.testbed.now()) } else { None };
         if is_first {
             self.prepare_machine(&mut benchmarks, &mut parts[0].journal).await;
         }
-        let built = *self.built.get_or_insert(self.testbed.now());
+        let servers_built_at = *self.servers_built_at.get_or_insert(self.testbed.now());
 
         let mut ticks_at_start = None;
         while !benchmarks.is_empty() {
@@ -102,7 +109,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                 self.testbed.ui().add_subject(&benchmark.request.name);
             }
             // Start counting the CPU time that a hypervisor steals. Minutes of building servers would dilute its share.
-            if ticks_at_start.is_none() && self.testbed.is_this_machine() {
+            if ticks_at_start.is_none() && self.testbed.runs_load_here() {
                 ticks_at_start = CpuTicks::now();
             }
             if !schedule.orders_warm_ups() {
@@ -111,17 +118,17 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             if is_first && !is_one_at_a_time && self.needs_late_calibration() {
                 self.calibrate(&mut parts[0].journal).await;
             }
-            Box::pin(self.follow_schedule(schedule, &ready, parts, built)).await?;
+            Box::pin(self.follow_schedule(schedule, &ready, parts, servers_built_at)).await?;
             if is_one_at_a_time {
                 // Stop this benchmark's servers, so that the next benchmark has the machine to itself.
-                self.testbed.clear().await;
+                self.testbed.stop_servers().await;
             }
         }
 
         for Part { journal, .. } in parts {
             // Trials that were held back in case a later one replaced them become final.
             journal.keep_candidates();
-            schedule.end(&mut journal.record);
+            schedule.write_findings(&mut journal.record);
             self.record_calibration(journal);
             journal.record.environment.cpu_stolen_share = ticks_at_start.and_then(CpuTicks::stolen_since);
             self.save(journal)?;
@@ -154,12 +161,12 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 
     /// Does what comes before a run's first stage: it removes the leftovers of killed runs, calibrates and builds the servers.
     async fn prepare_machine(&mut self, benchmarks: &mut Vec<Benchmark>, journal: &mut Journal) {
-        self.testbed.sweep().await;
+        self.testbed.remove_leftovers().await;
         if self.calibrates_first() {
             self.calibrate(journal).await;
         }
         let starts_early = !self.runs_one_at_a_time();
-        Box::pin(self.testbed.prepare(benchmarks, starts_early)).await;
+        Box::pin(self.testbed.build_servers(benchmarks, starts_early)).await;
         // If a requested server version cannot be obtained, the run must end. Keep only the benchmarks that lack their
         // version: `admit` reports them as missing, and no other server is started in vain.
         if benchmarks.iter().any(|benchmark| self.testbed.lacks_version(benchmark)) {
@@ -169,7 +176,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 
     /// Adds what is known of the servers so far to the journal's record, and saves the record.
     fn save(&self, journal: &mut Journal) -> anyhow::Result<()> {
-        self.testbed.annotate(&mut journal.record);
+        self.testbed.describe_servers(&mut journal.record);
         journal.save()
     }
 
@@ -281,59 +288,62 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     }
 
     /// Does each step that the schedule asks for, until the schedule ends or a stop signal comes. The schedule's time
-    /// counts from `built`, the moment when the servers were built.
+    /// counts from `servers_built_at`, the moment when the servers were built.
     async fn follow_schedule(
         &mut self,
         schedule: &mut dyn Schedule,
         benchmarks: &[Benchmark],
         parts: &mut [Part],
-        built: Instant,
+        servers_built_at: Instant,
     ) -> anyhow::Result<()> {
-        schedule.begin(benchmarks, self.testbed.now() - built);
+        schedule.begin(benchmarks, self.testbed.now() - servers_built_at);
         while !self.testbed.is_stopped() {
             let records: Vec<_> = parts.iter().map(|part| &part.journal.record).collect();
-            let Some(step) = schedule.next(benchmarks, &records, self.testbed.now() - built) else { break };
+            let Some(step) = schedule.next(benchmarks, &records, self.testbed.now() - servers_built_at)
+            else {
+                break;
+            };
             match step {
                 Step::Say(line) => self.testbed.ui().say_stage(&line),
                 Step::WarmUp(index) => self.warm_up(std::slice::from_ref(&benchmarks[index]), parts).await,
-                Step::Report(why) => {
+                Step::DrawProvisionalReport(why) => {
                     parts[0].journal.report_provisionally(&why, self.testbed.ui())?;
                 }
-                Step::Try(turn) => {
-                    let benchmark = &benchmarks[turn.benchmark];
+                Step::RunTrial(order) => {
+                    let benchmark = &benchmarks[order.benchmark];
                     let journal = &mut parts[benchmark.point].journal;
-                    self.take_turn(&turn, benchmark, schedule, journal, built).await?;
+                    self.run_ordered_trial(&order, benchmark, schedule, journal, servers_built_at).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Runs the trial that `turn` describes, and gives its result to the schedule, the user and the journal.
-    async fn take_turn(
+    /// Runs the trial that `order` describes, and gives its result to the schedule, the user and the journal.
+    async fn run_ordered_trial(
         &mut self,
-        turn: &Turn,
+        order: &TrialOrder,
         benchmark: &Benchmark,
         schedule: &mut dyn Schedule,
         journal: &mut Journal,
-        built: Instant,
+        servers_built_at: Instant,
     ) -> anyhow::Result<()> {
         let name = &benchmark.request.name;
         // The progress shows "trial n of total", and that total has no climbs (the trials of a curve).
-        if !matches!(turn.purpose, Purpose::Climb { .. }) {
+        if !matches!(order.purpose, Purpose::Climb { .. }) {
             self.trials_begun += 1;
         }
-        let bar = open_bar(self.testbed.ui(), name, turn, self.trials_begun, built);
+        let bar = open_bar(self.testbed.ui(), name, order, self.trials_begun, servers_built_at);
         // `label` makes the names of the trial's queues and files unique. `index` is the round, or 0 outside the
         // rounds.
-        let (label, index) = match turn.purpose {
+        let (label, index) = match order.purpose {
             Purpose::Round { round, .. } => (round.to_string(), round),
             Purpose::Climb { number } => (format!("curve-{number}"), 0),
             Purpose::Probe { .. } | Purpose::Hold { .. } => (self.trials_begun.to_string(), 0),
         };
-        let position = turn.position.try_into()?;
-        let params = TrialParams { label, index, position, is_warm_up: false, profile: &turn.profile };
-        let Some(mut result) = self.run_trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
+        let position = order.position.try_into()?;
+        let params = TrialParams { label, index, position, is_warm_up: false, profile: &order.profile };
+        let Some(mut result) = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await
         else {
             bar.end(INTERRUPTED);
             return Ok(());
@@ -341,13 +351,12 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 
         if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
             // Add what the shards could not know, before the schedule judges the trial.
-            journal.complete(name, finished);
+            journal.complete_trial(name, finished);
         }
-        // `keep` says whether the trial counts for the subject's figures. `verdict` is the schedule's line for the
-        // user.
-        let (keep, verdict) = schedule.tell(benchmark, turn, &result, &mut journal.record);
-        close_bar(&bar, &result, verdict.as_deref(), &journal.record);
-        journal.add_trial(name, &turn.purpose, result, keep);
+        let Decision { keep, line_for_user } =
+            schedule.take_result(benchmark, order, &result, &mut journal.record);
+        close_bar(&bar, &result, line_for_user.as_deref(), &journal.record);
+        journal.add_trial(name, &order.purpose, result, keep);
         self.save(journal)?;
         self.show_results(journal);
         Ok(())
@@ -357,10 +366,10 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     /// trials, since computing the results would disturb one.
     fn show_results(&mut self, journal: &Journal) {
         let began = self.testbed.now();
-        if self.results_due.is_some_and(|due| due <= began) {
+        if self.next_table_update.is_some_and(|due| due <= began) {
             self.testbed.ui().show_results(so_far(&summarized(&journal.record).into()));
             // Pause in proportion to the time that this took, so that updates stay a small share of the run.
-            self.results_due = Some(began + (self.testbed.now() - began) * RESULTS_PAUSES);
+            self.next_table_update = Some(began + (self.testbed.now() - began) * TABLE_PAUSE_FACTOR);
         }
     }
 
@@ -374,7 +383,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         bar: &TrialBar,
     ) -> Option<TrialResult> {
         let mut result = if needs_fresh_servers {
-            self.testbed.discard(benchmark).await;
+            self.testbed.discard_servers(benchmark).await;
             // Fresh servers warm up with the load that they will get.
             let with_this_load = Benchmark { profile: params.profile.clone(), ..benchmark.clone() };
             self.testbed.trial(&with_this_load, params, bar).await
@@ -404,16 +413,17 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 }
 
 /// Opens the progress bar for a trial of the subject `name`. `number` counts the trials of the run, and a time budget
-/// counts from `built`.
-fn open_bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> TrialBar {
-    let planned = turn.profile.planned_duration();
-    match turn.purpose {
+/// counts from `servers_built_at`.
+fn open_bar(ui: &Ui, name: &str, order: &TrialOrder, number: usize, servers_built_at: Instant) -> TrialBar {
+    let planned_length = order.profile.planned_duration();
+    match order.purpose {
         Purpose::Round { round, extent: Extent::Trials(total) } => {
-            ui.trial(name, round + 1, number, total, planned)
+            ui.trial(name, round + 1, number, total, planned_length)
         }
         Purpose::Round { round, extent: Extent::Budget(budget) } => {
             // The total is unknown (0), so the bar shows what is left of the budget.
-            ui.trial(name, round + 1, number, 0, planned).within(budget.saturating_sub(built.elapsed()))
+            ui.trial(name, round + 1, number, 0, planned_length)
+                .within(budget.saturating_sub(servers_built_at.elapsed()))
         }
         Purpose::Probe { rate_per_s, kind } => {
             let step = match kind {
@@ -421,10 +431,14 @@ fn open_bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> 
                 ProbeKind::Bisection => "closing in",
                 ProbeKind::Confirmation => "confirming",
             };
-            ui.work_on(name, format!("[{number}] {name}, {step} at {}", per_second(rate_per_s)), planned)
+            ui.work_on(
+                name,
+                format!("[{number}] {name}, {step} at {}", per_second(rate_per_s)),
+                planned_length,
+            )
         }
-        Purpose::Climb { number } => ui.work_on(name, format!("{name}, ramp {number}"), planned),
-        hold @ Purpose::Hold { .. } => ui.work_on(name, format!("[{number}] {name}, {hold}"), planned),
+        Purpose::Climb { number } => ui.work_on(name, format!("{name}, ramp {number}"), planned_length),
+        hold @ Purpose::Hold { .. } => ui.work_on(name, format!("[{number}] {name}, {hold}"), planned_length),
     }
 }
 

@@ -20,19 +20,19 @@ pub(crate) trait AnyTestbed {
     fn is_stopped(&self) -> bool;
 
     /// Whether the load runs here.
-    fn is_this_machine(&self) -> bool;
+    fn runs_load_here(&self) -> bool;
 
     fn now(&self) -> Instant;
 
     /// Removes what killed runs have left.
-    async fn sweep(&mut self);
+    async fn remove_leftovers(&mut self);
 
     /// Measures the harness's own cost and delay, with a load that goes to no real system.
     async fn calibrate(&mut self, request: Request<'_>) -> anyhow::Result<Option<Calibration>>;
 
     /// Builds or pulls the servers. With `starts_early`, each server starts and warms up while the others are being
     /// built.
-    async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool);
+    async fn build_servers(&mut self, benchmarks: &[Benchmark], starts_early: bool);
 
     /// Whether the benchmark names a version of its server that cannot be obtained. That ends the run, as a missing
     /// subject does with `--require`.
@@ -49,17 +49,17 @@ pub(crate) trait AnyTestbed {
     async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp>;
 
     /// Stops the servers that the run started for a benchmark, so that its next trial gets fresh ones.
-    async fn discard(&mut self, benchmark: &Benchmark);
+    async fn discard_servers(&mut self, benchmark: &Benchmark);
 
     /// Runs one trial of the benchmark, and shows its progress on `bar`.
     async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, bar: &TrialBar)
     -> TrialResult;
 
     /// Adds to a record what is known of the servers.
-    fn annotate(&self, record: &mut Run);
+    fn describe_servers(&self, record: &mut Run);
 
     /// Stops all servers.
-    async fn clear(&mut self);
+    async fn stop_servers(&mut self);
 }
 
 impl AnyTestbed for Testbed {
@@ -71,7 +71,7 @@ impl AnyTestbed for Testbed {
         self.stop.is_cancelled()
     }
 
-    fn is_this_machine(&self) -> bool {
+    fn runs_load_here(&self) -> bool {
         self.machines.is_none()
     }
 
@@ -79,7 +79,7 @@ impl AnyTestbed for Testbed {
         Instant::now()
     }
 
-    async fn sweep(&mut self) {
+    async fn remove_leftovers(&mut self) {
         self.servers.sweep().await;
     }
 
@@ -95,7 +95,7 @@ impl AnyTestbed for Testbed {
         .await
     }
 
-    async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool) {
+    async fn build_servers(&mut self, benchmarks: &[Benchmark], starts_early: bool) {
         Box::pin(preparation::prepare(self, benchmarks, starts_early)).await;
     }
 
@@ -114,7 +114,7 @@ impl AnyTestbed for Testbed {
         Box::pin(Testbed::warm_up(self, benchmark)).await
     }
 
-    async fn discard(&mut self, benchmark: &Benchmark) {
+    async fn discard_servers(&mut self, benchmark: &Benchmark) {
         self.servers.discard(&benchmark.request).await;
     }
 
@@ -127,11 +127,11 @@ impl AnyTestbed for Testbed {
         Box::pin(Testbed::trial(self, benchmark, params, bar)).await
     }
 
-    fn annotate(&self, record: &mut Run) {
+    fn describe_servers(&self, record: &mut Run) {
         self.servers.annotate(record);
     }
 
-    async fn clear(&mut self) {
+    async fn stop_servers(&mut self) {
         Testbed::clear(self).await;
     }
 }

@@ -13,7 +13,7 @@ use queuebench_reports::objective::HEADROOM_FOLDER;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use super::journal::{Journal, summarized};
-use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
+use super::schedule::{HoldPlan, Holds, Schedule, Searches, rate_that_lasted};
 use super::{AnyTestbed, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
 use crate::run::experiment::curve::{self, CurveTask};
@@ -144,7 +144,7 @@ async fn search_headroom(
 
 /// What the holds of a point check.
 #[derive(Clone, Copy)]
-enum Claim<'a> {
+enum HoldTarget<'a> {
     /// The highest rate of its curve that each subject kept up with.
     EndOfCurve(&'a CurveTask),
     /// The rate that a search has found for each subject.
@@ -153,7 +153,7 @@ enum Claim<'a> {
     OwnLoad,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> HoldTarget<'a> {
     /// Decides from the kind of run what the holds of `point` check.
     fn at_point(task: &'a Task, point: &'a Point) -> Self {
         match (task, &point.curve) {
@@ -205,48 +205,48 @@ async fn run_holds(
     capacities: &mut [Capacity],
 ) -> anyhow::Result<()> {
     let Part { point, journal } = &mut *part;
-    let claim = Claim::at_point(&engine.experiment.task, point);
-    let Some(phase) = claim.phase(point) else { return Ok(()) };
-    let mut ladders = Vec::new();
+    let target = HoldTarget::at_point(&engine.experiment.task, point);
+    let Some(phase) = target.phase(point) else { return Ok(()) };
+    let mut plans = Vec::new();
     for (name, length) in point.holds.iter().filter(|(name, _)| names.contains(&name.as_str())) {
         let highest_per_s = capacities.iter().find(|it| it.subject == *name).and_then(|it| it.highest_per_s);
         let subject = journal.subject(name);
-        let rates_per_s = claim.rates(subject, &phase, highest_per_s);
+        let rates_per_s = target.rates(subject, &phase, highest_per_s);
         if rates_per_s.is_empty() || subject.broken_elsewhere.is_some() {
             // The subject has no rate to check, or has broken its guarantee. Remove the note that its hold is missing.
             subject.stages.holds.clear();
         } else {
-            ladders.push(Ladder { subject: name.clone(), length: *length, rates_per_s });
+            plans.push(HoldPlan { subject: name.clone(), length: *length, rates_per_s });
         }
     }
-    let Some(longest) = ladders.iter().map(|ladder| ladder.length).max() else { return Ok(()) };
+    let Some(longest) = plans.iter().map(|plan| plan.length).max() else { return Ok(()) };
     let mut held = names.to_vec();
-    held.retain(|name| ladders.iter().any(|ladder| ladder.subject == *name));
+    held.retain(|name| plans.iter().any(|plan| plan.subject == *name));
 
     // This profile only prepares the stage, so it has the longest hold. The schedule makes each hold's own profile.
-    let (profile, mut schedule) = if let Claim::EndOfCurve(curve) = claim {
+    let (profile, mut schedule) = if let HoldTarget::EndOfCurve(curve) = target {
         let profile = hold_profile(&curve::settled(&point.profile), &phase, Some(curve.first_per_s), longest);
-        (profile, Holds::of_curve(phase, ladders))
+        (profile, Holds::of_curve(phase, plans))
     } else {
         let profile = hold_profile(&point.profile, &phase, None, longest);
-        (profile, Holds::new(claim.conditions(point), point.profile.has_faults(), phase, ladders))
+        (profile, Holds::new(target.conditions(point), point.profile.has_faults(), phase, plans))
     };
     let point = point.follow_up(profile, &held);
-    let of_holds = run_in_folder(engine, part, point, HOLD_FOLDER, &mut schedule).await?;
-    record_holds(&mut part.journal, &of_holds);
-    lower_capacities(capacities, &of_holds);
+    let holds_record = run_in_folder(engine, part, point, HOLD_FOLDER, &mut schedule).await?;
+    record_holds(&mut part.journal, &holds_record);
+    lower_capacities(capacities, &holds_record);
     Ok(())
 }
 
-/// Copies the results of the holds from their own record, `of_holds`, into the journal of their point.
-fn record_holds(journal: &mut Journal, of_holds: &Run) {
+/// Copies the results of the holds from their own record, `holds_record`, into the journal of their point.
+fn record_holds(journal: &mut Journal, holds_record: &Run) {
     // This gives each subject the figures of its last hold. The loops below copy the verdicts.
-    attach(&mut journal.record, of_holds);
-    for skipped in &of_holds.skipped {
+    attach(&mut journal.record, holds_record);
+    for skipped in &holds_record.skipped {
         let cause = format!("it was skipped ({})", skipped.reason.lines().next().unwrap_or_default());
         journal.subject(&skipped.subject).stages.holds = vec![HoldResult::not_run(&cause)];
     }
-    for held in &of_holds.subjects {
+    for held in &holds_record.subjects {
         let subject = journal.subject(&held.name);
         subject.stages.holds.clone_from(&held.stages.holds);
         if !held.curve.holds.is_empty() {
@@ -256,15 +256,15 @@ fn record_holds(journal: &mut Journal, of_holds: &Run) {
 }
 
 /// Replaces each capacity whose first hold failed with the rate that lasted, or with `None` if no rate did.
-fn lower_capacities(capacities: &mut [Capacity], of_holds: &Run) {
+fn lower_capacities(capacities: &mut [Capacity], holds_record: &Run) {
     for capacity in capacities {
-        let Some(held) = of_holds.subject(&capacity.subject) else { continue };
+        let Some(held) = holds_record.subject(&capacity.subject) else { continue };
         let Some(first) = held.stages.holds.first() else { continue };
         // A first hold that lasted or never began leaves the result of the search as it is.
         if first.rate_per_s.is_none() || first.verdict == Some(Verdict::Met) {
             continue;
         }
-        (capacity.highest_per_s, capacity.limited_by) = lasted(&held.stages.holds);
+        (capacity.highest_per_s, capacity.limited_by) = rate_that_lasted(&held.stages.holds);
         // The search's confidence interval does not apply to the lowered rate.
         capacity.limit_ci95 = None;
     }

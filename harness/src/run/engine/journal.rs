@@ -46,7 +46,7 @@ pub(crate) struct Journal {
     /// The trials that give a subject its figures unless a later one replaces them.
     candidates: Vec<(String, Finished)>,
     /// The share of the cores that other processes used, in each trial that shows it.
-    shares_of_others: Vec<f64>,
+    foreign_cpu_shares: Vec<f64>,
     started_at: jiff::Timestamp,
     /// The start on the trials' monotonic clock.
     started_ns: Nanos,
@@ -70,7 +70,7 @@ impl Journal {
             histograms: Histograms::default(),
             unsaved: Histograms::default(),
             candidates: Vec::new(),
-            shares_of_others: Vec::new(),
+            foreign_cpu_shares: Vec::new(),
             started_at,
             started_ns,
         };
@@ -143,7 +143,7 @@ impl Journal {
     /// Adds to a trial what its shards (the load processes) cannot know: the latency ranks from their merged
     /// histograms, and whether a loss is the server's own policy, such as a limit on a queue's length. Call it for
     /// every trial before anything judges the trial.
-    pub(crate) fn complete(&mut self, name: &str, finished: &mut Finished) {
+    pub(crate) fn complete_trial(&mut self, name: &str, finished: &mut Finished) {
         let Finished { result, histograms, .. } = finished;
         result.trial.take_ranks(&result.subject, histograms, result.groups.into());
         let policy_warning = admission::explain_loss(self.subject(name), &mut result.trial);
@@ -163,7 +163,7 @@ impl Journal {
             }
         };
         // Note how much CPU other processes used, for the warning about a busy machine.
-        self.shares_of_others.extend(conditions::share_of_others(finished.trial()));
+        self.foreign_cpu_shares.extend(conditions::share_of_others(finished.trial()));
 
         // A climb (a trial of rising rates) overloads a store on purpose. That can leave too many unanswered requests
         // to decide whether its history is linearizable, which deserves no warning.
@@ -185,7 +185,7 @@ impl Journal {
             self.add_any_violation(name, &format!("its {purpose}"), &finished);
         }
         match keep {
-            Keep::Always => self.add_figures(name, finished),
+            Keep::Always => self.count_for_figures(name, finished),
             Keep::AsCandidate => self.candidates.push((name.to_owned(), finished)),
             Keep::InPlaceOfCandidates => {
                 self.candidates.retain(|(subject, _)| subject != name);
@@ -236,7 +236,7 @@ impl Journal {
 
     /// Adds a trial to those from which the subject's figures are computed, with its histograms, its warnings, and what
     /// it has learnt about the server.
-    fn add_figures(&mut self, name: &str, finished: Finished) {
+    fn count_for_figures(&mut self, name: &str, finished: Finished) {
         let Finished { result, histograms, warnings, .. } = finished;
         let subject = self.subject(name);
         // A shard cannot find out whether a store that the user runs flushes to disk, so the durability recorded for
@@ -268,7 +268,7 @@ impl Journal {
     pub(crate) fn keep_candidates(&mut self) {
         for (name, mut finished) in std::mem::take(&mut self.candidates) {
             finished.result.trial.index = self.subject(&name).trials.len().try_into().unwrap_or(u32::MAX);
-            self.add_figures(&name, finished);
+            self.count_for_figures(&name, finished);
         }
     }
 
@@ -324,7 +324,7 @@ impl Journal {
         let record = &mut self.record;
         record.warnings.extend(record.subjects.iter().flat_map(remote::clock_warnings));
         summarize(record);
-        record.warnings.extend(conditions::machine_warning(record, &self.shares_of_others));
+        record.warnings.extend(conditions::machine_warning(record, &self.foreign_cpu_shares));
         add_stall_warnings(record, &self.histograms);
         let gate_error = gates.judge_run(record).err();
         // An allowance is a limit that permits some messages to fail. Drop those that the record has as gates too, so
@@ -406,7 +406,7 @@ impl Journal {
         // `broken` is the pass of the warm-up in which the subject broke its guarantee. Without one, warn if the
         // warm-up was long enough to show that the subject was still getting faster.
         if let Some(mut finished) = broken {
-            self.complete(name, &mut finished);
+            self.complete_trial(name, &mut finished);
             let trial = finished.judged(&self.record);
             self.subject(name).count_trial(Stage::WarmUp, false, &trial);
             self.add_any_violation(name, "its warm-up", &finished);

@@ -1,4 +1,7 @@
 //! Schedules choose the next trial from the results so far. They do no I/O and read no clock.
+//!
+//! A *benchmark* is one subject (a system under test) at one *point*, which is one complete load. A subject's *figures*
+//! are the latencies and rates that the report shows. Not every trial counts for them.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +20,7 @@ mod rounds;
 mod search;
 
 pub(crate) use curve::Climbs;
-pub(crate) use hold::{Holds, Ladder, lasted};
+pub(crate) use hold::{HoldPlan, Holds, rate_that_lasted};
 pub(crate) use rounds::Rounds;
 pub(crate) use search::Searches;
 
@@ -35,36 +38,42 @@ pub(crate) trait Schedule {
     /// `elapsed` counts from the moment when the servers were built.
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step>;
 
-    /// Takes a trial's result, and notes in the point's record what follows from it. Returns whether the trial counts
-    /// for its subject's figures, and a line with its verdict for the user if the schedule has judged it.
-    fn tell(
+    /// Takes a trial's result, notes in the point's record what follows from it, and decides whether the trial counts.
+    fn take_result(
         &mut self,
         _benchmark: &Benchmark,
-        _turn: &Turn,
+        _order: &TrialOrder,
         _result: &TrialResult,
         _record: &mut Run,
-    ) -> (Keep, Option<String>) {
-        (Keep::Always, None)
+    ) -> Decision {
+        Decision { keep: Keep::Always, line_for_user: None }
     }
 
-    /// Notes in a point's record how the schedule has ended.
-    fn end(&self, record: &mut Run);
+    /// Writes into a point's record what the schedule has found. The engine calls it at the end of the stage.
+    fn write_findings(&self, record: &mut Run);
+}
+
+/// What a schedule makes of a trial's result.
+pub(crate) struct Decision {
+    pub(crate) keep: Keep,
+    /// The trial's verdict in words, if the schedule has judged it.
+    pub(crate) line_for_user: Option<String>,
 }
 
 /// What a schedule tells the engine to do.
 pub(crate) enum Step {
     /// Run a trial.
-    Try(Box<Turn>),
+    RunTrial(Box<TrialOrder>),
     /// Tell the user how far the schedule is.
     Say(String),
     /// Warm up the benchmark with this index.
     WarmUp(usize),
     /// Draw a provisional page, which gives this reason.
-    Report(String),
+    DrawProvisionalReport(String),
 }
 
 /// One trial to run.
-pub(crate) struct Turn {
+pub(crate) struct TrialOrder {
     /// An index into the schedule's benchmarks.
     pub(crate) benchmark: usize,
     /// The trial's place within its round.

@@ -80,7 +80,7 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         self.stop.is_cancelled()
     }
 
-    fn is_this_machine(&self) -> bool {
+    fn runs_load_here(&self) -> bool {
         false
     }
 
@@ -88,13 +88,13 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         self.now
     }
 
-    async fn sweep(&mut self) {}
+    async fn remove_leftovers(&mut self) {}
 
     async fn calibrate(&mut self, _: calibrate::Request<'_>) -> anyhow::Result<Option<Calibration>> {
         Ok(None)
     }
 
-    async fn prepare(&mut self, _: &[Benchmark], _: bool) {}
+    async fn build_servers(&mut self, _: &[Benchmark], _: bool) {}
 
     async fn admit(
         &mut self,
@@ -110,7 +110,7 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         None
     }
 
-    async fn discard(&mut self, benchmark: &Benchmark) {
+    async fn discard_servers(&mut self, benchmark: &Benchmark) {
         self.peaks_per_s.remove(benchmark.request.name.as_str());
     }
 
@@ -182,9 +182,9 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         }
     }
 
-    fn annotate(&self, _: &mut Run) {}
+    fn describe_servers(&self, _: &mut Run) {}
 
-    async fn clear(&mut self) {
+    async fn stop_servers(&mut self) {
         self.peaks_per_s.clear();
     }
 }

@@ -231,7 +231,7 @@ impl<'a> Load<'a> {
         // A fault that kills a client hits an extra process, the victim, since the trial's own clients must survive.
         if Victim::is_possible(request.backend) {
             let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
-            timeline.kill_clients(&pass.profile.faults, &victim);
+            timeline.add_client_kills(&pass.profile.faults, &victim);
         }
         Ok((timeline, extension))
     }

@@ -41,7 +41,7 @@ impl LoadExtension {
     }
 
     /// Records how much longer than planned the load ran. Adds a warning if the load still ended before a fault did.
-    pub(crate) fn describe(self, finished: &mut Finished) {
+    pub(crate) fn add_to_record(self, finished: &mut Finished) {
         let trial = &mut finished.result.trial;
         trial.extension_s = self.length_s(trial).filter(|length_s| *length_s >= NOTICEABLE_S);
         let load_end_s = trial.phases.last().map_or(0.0, |phase| phase.end_s);

@@ -23,7 +23,7 @@ const REBALANCE: Duration = Duration::from_secs(4);
 pub(super) struct ShardCoordinator {
     phases: usize,
     /// The first phase of each segment that is still to begin.
-    to_begin: VecDeque<usize>,
+    segment_starts: VecDeque<usize>,
     /// The number of consumer groups, each of which receives every message.
     groups: u64,
     /// Whether the consumers run, by phase. Without them, no wait brings the backlog down.
@@ -34,8 +34,8 @@ pub(super) struct ShardCoordinator {
     drain_alone: bool,
     drain_deadline: Duration,
     /// The pause before the first phase.
-    settling: Duration,
-    shards: Vec<Shard>,
+    rebalance_wait: Duration,
+    shards: Vec<ShardState>,
     /// Since when all shards have been waiting for the next order.
     all_wait_since: Option<Instant>,
     /// The messages that all shards have received, and when that number last rose.
@@ -45,7 +45,7 @@ pub(super) struct ShardCoordinator {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Shard {
+struct ShardState {
     /// The phase that the shard waits for; past the last phase, it drains.
     waits_for: Option<usize>,
     totals: Snapshot,
@@ -55,14 +55,14 @@ impl ShardCoordinator {
     pub(super) fn new(profile: &Profile, shards: u16, now: Instant) -> Self {
         Self {
             phases: profile.phases.len(),
-            to_begin: profile.segments().into_iter().map(|phases| phases.start).collect(),
+            segment_starts: profile.segments().into_iter().map(|phases| phases.start).collect(),
             groups: u64::from(profile.workload.reading_groups()),
             consumes: profile.phases.iter().map(|phase| profile.consumes_in(phase)).collect(),
             has_faults: profile.has_faults(),
             drain_alone: profile.shards_follow_own_messages(),
             drain_deadline: profile.drain_deadline.0,
-            settling: Duration::ZERO,
-            shards: vec![Shard::default(); usize::from(shards)],
+            rebalance_wait: Duration::ZERO,
+            shards: vec![ShardState::default(); usize::from(shards)],
             all_wait_since: None,
             received: 0,
             received_at: now,
@@ -76,7 +76,7 @@ impl ShardCoordinator {
     pub(super) fn waiting_for_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
         let rebalances = crate::admission::queue_of(config).is_some_and(|queue| queue.abilities().rebalances);
         let waits = rebalances && profile.phases.first().is_some_and(|first| first.measured);
-        Self { settling: if waits { REBALANCE } else { Duration::ZERO }, ..self }
+        Self { rebalance_wait: if waits { REBALANCE } else { Duration::ZERO }, ..self }
     }
 
     /// Notes a shard's totals and the phase that it waits for, and the time at which any shard last received a message.
@@ -101,7 +101,7 @@ impl ShardCoordinator {
     /// Returns the order to begin the next segment or to end the trial, if one is due. None is due before all shards
     /// wait for it. `clock_ns` is the machine's monotonic clock, on which a segment's start is given.
     pub(super) fn decide(&mut self, now: Instant, clock_ns: u64) -> Option<Order> {
-        let next_phase = self.to_begin.front().copied().unwrap_or(self.phases);
+        let next_phase = self.segment_starts.front().copied().unwrap_or(self.phases);
         let all_wait = self.shards.iter().all(|shard| shard.waits_for == Some(next_phase));
         if self.ended || !all_wait {
             self.all_wait_since = None;
@@ -114,7 +114,7 @@ impl ShardCoordinator {
             if !self.may_begin(next_phase, waited) {
                 return None;
             }
-            self.to_begin.pop_front();
+            self.segment_starts.pop_front();
             self.all_wait_since = None;
             return Some(Order::Begin { phase: next_phase, at_ns: clock_ns + LEAD_NS });
         }
@@ -133,7 +133,7 @@ impl ShardCoordinator {
     /// segment waits for any rebalance. A later one waits until the consumers have caught up, at most `CATCH_UP_MAX`.
     fn may_begin(&self, phase: usize, waited: Duration) -> bool {
         if phase == 0 {
-            return waited >= self.settling;
+            return waited >= self.rebalance_wait;
         }
         let is_catching_up = self.consumes[phase - 1] && self.outstanding() > 0;
         !is_catching_up || waited >= CATCH_UP_MAX

@@ -109,10 +109,10 @@ pub(crate) async fn run_shards(
             (merged.result, merged.histograms)
         }
     };
-    trial_context.timeline.describe(&mut result.trial);
+    trial_context.timeline.add_to_record(&mut result.trial);
     let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings };
     if let Some(extension) = trial_context.extension {
-        extension.describe(&mut finished);
+        extension.add_to_record(&mut finished);
     }
     if let Some(remote) = trial_context.remote {
         // This machine's samples say nothing about remote shards, so they are dropped. The start time that the shards

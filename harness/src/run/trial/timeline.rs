@@ -41,11 +41,11 @@ pub(crate) struct Timeline<'a> {
     /// How long the load runs undisturbed after an upgrade, before another begins.
     calm: Duration,
     /// The faults that have begun, as the record has them.
-    done: Mutex<Vec<Fault>>,
-    deaths: Mutex<Vec<Failover>>,
+    recorded: Mutex<Vec<Fault>>,
+    failovers: Mutex<Vec<Failover>>,
     upgrades: Mutex<Vec<Upgrade>>,
     /// Cancelled when the load has ended.
-    over: CancellationToken,
+    load_ended: CancellationToken,
     /// The run's stop signal. It undoes the faults in progress at once, and no other one begins.
     stop: CancellationToken,
 }
@@ -58,7 +58,7 @@ struct Target<'a> {
     /// In order of time.
     faults: Vec<ScheduledFault>,
     /// A fault holds this lock, so that the next fault waits until the servers have recovered.
-    turn: tokio::sync::Mutex<Progress>,
+    progress: tokio::sync::Mutex<Progress>,
 }
 
 /// A fault that could not be done or undone.
@@ -116,7 +116,7 @@ impl<'a> Timeline<'a> {
             faults.sort_by_key(|fault| fault.at.0);
             if !faults.is_empty() {
                 let name = child.unwrap_or_else(|| set.server().name().to_owned());
-                targets.push(Target { name, set, faults, turn: Default::default() });
+                targets.push(Target { name, set, faults, progress: Default::default() });
             }
         }
         Self { targets, nodes, queue, seed, ..Self::default() }
@@ -124,7 +124,7 @@ impl<'a> Timeline<'a> {
 
     /// Makes the run's `stop` signal end the faults in progress, and keep further ones from beginning.
     pub(crate) fn stopped_by(self, stop: &CancellationToken) -> Self {
-        Self { over: stop.child_token(), stop: stop.clone(), ..self }
+        Self { load_ended: stop.child_token(), stop: stop.clone(), ..self }
     }
 
     /// Has the load run undisturbed for `calm` after an upgrade, and at the end of the timeline.
@@ -143,7 +143,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Adds those of `faults` that kill a client. `victim` starts the extra client that each of them kills.
-    pub(crate) fn kill_clients(&mut self, faults: &[ScheduledFault], victim: &Victim) {
+    pub(crate) fn add_client_kills(&mut self, faults: &[ScheduledFault], victim: &Victim) {
         let kills = faults.iter().filter(|fault| fault.hits_client());
         self.client_kills.extend(kills.map(|fault| (fault.clone(), victim.clone())));
     }
@@ -179,7 +179,7 @@ impl<'a> Timeline<'a> {
     /// has run undisturbed for `calm`. Fails if a fault could not be done or undone, unless the run was stopped.
     pub(crate) async fn play(&self, plan_clock: &PlanClock, bar: &TrialBar) -> Result<(), TimelineError> {
         // The trial may end before its load begins.
-        let Some(origin) = self.over.run_until_cancelled(plan_clock.until_begun()).await else {
+        let Some(origin) = self.load_ended.run_until_cancelled(plan_clock.until_begun()).await else {
             return Ok(());
         };
         // As in production, the server and its queue are on the disk long before the power fails.
@@ -210,13 +210,13 @@ impl<'a> Timeline<'a> {
         for result in servers.into_iter().chain(clients).chain(own) {
             result?;
         }
-        self.over.run_until_cancelled(tokio::time::sleep(self.calm)).await;
+        self.load_ended.run_until_cancelled(tokio::time::sleep(self.calm)).await;
         Ok(())
     }
 
     /// Marks the trial as over. Faults in progress are undone on schedule, and those not yet begun fail.
     pub(crate) fn close(&self) {
-        self.over.cancel();
+        self.load_ended.cancel();
     }
 
     /// Returns the upgrades that have ended so far, in order of time.
@@ -228,10 +228,10 @@ impl<'a> Timeline<'a> {
 
     /// Moves the faults, upgrades and node failures into the trial's record, and computes what the faults cost. Also
     /// notes there if an upgrade failed, or a fault began only after the load.
-    pub(crate) fn describe(&self, trial: &mut Trial) {
+    pub(crate) fn add_to_record(&self, trial: &mut Trial) {
         let too_late = self.first_after_the_load(trial);
         // Append, since the record may already have faults: the shard itself kills the workers of a user's program.
-        trial.faults.append(&mut self.done.lock());
+        trial.faults.append(&mut self.recorded.lock());
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         // The shard records the upgrades with their latencies, unless its load ended before they were over.
         if trial.upgrades.is_empty() {
@@ -244,7 +244,7 @@ impl<'a> Timeline<'a> {
                 cost.election_timeout_s = Some(timeout.as_secs_f64());
             }
         }
-        trial.deaths = std::mem::take(&mut *self.deaths.lock());
+        trial.deaths = std::mem::take(&mut *self.failovers.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
         if let Some(failure) = trial.upgrades.iter().find_map(Upgrade::failure) {
             trial.add_fact(Fact::Unproven(failure));
@@ -260,8 +260,8 @@ impl<'a> Timeline<'a> {
             return None;
         }
         let load_end_s = trial.phases.last()?.end_s;
-        let done = self.done.lock();
-        let Fault { kind, victim, start_s, .. } = done.iter().find(|fault| fault.start_s > load_end_s)?;
+        let recorded = self.recorded.lock();
+        let Fault { kind, victim, start_s, .. } = recorded.iter().find(|fault| fault.start_s > load_end_s)?;
         Some(format!(
             "the {} of {victim} began only at {start_s:.1} s, after the load had ended; make the load longer",
             kind.name()
@@ -283,12 +283,12 @@ impl<'a> Timeline<'a> {
         // leader to find.
         let due = async {
             plan_clock.until(fault.at.0).await;
-            let progress = target.turn.lock().await;
+            let progress = target.progress.lock().await;
             sleep_until(progress.calm_until).await;
             (progress, target.set.choose(fault, self.queue, seed).await)
         };
         let too_late = Cause::TooLate { kind: fault.action.name(), target: target.set.server().name() };
-        let (mut progress, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        let (mut progress, victims) = self.load_ended.run_until_cancelled(due).await.ok_or(too_late)?;
         match fault.action.basic_kind() {
             // Of the faults that hit servers, only an upgrade has no basic kind.
             None => self.upgrade(fault, target, &mut progress, origin, bar).await,
@@ -352,9 +352,9 @@ impl<'a> Timeline<'a> {
             // In a coordination cluster, the trial also measures how the other nodes react.
             (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
                 let is_leader = role == FaultTarget::Leader;
-                let died =
+                let failover =
                     kill_and_restart(nodes, victims[0], names, is_leader, wait, since_s(origin)).await?;
-                self.deaths.lock().push(died);
+                self.failovers.lock().push(failover);
             }
             _ => {
                 // The timeout is made inside an async block, so that it starts only once the servers are broken. A stop
@@ -387,11 +387,11 @@ impl<'a> Timeline<'a> {
             victim.start(kind).await.map_err(Cause::Victim)
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));
-        let process = self.over.run_until_cancelled(at_work).await.ok_or(too_late)??;
+        let process = self.load_ended.run_until_cancelled(at_work).await.ok_or(too_late)??;
         let index = self.record_start(kind.recorded(), model::Victim::Client, origin, bar);
         // Dropping the process kills it.
         drop(process);
-        self.done.lock()[index].end_s = Some(since_s(origin));
+        self.recorded.lock()[index].end_s = Some(since_s(origin));
         Ok(())
     }
 
@@ -406,13 +406,13 @@ impl<'a> Timeline<'a> {
     ) -> Result<(), Cause> {
         let due = plan_clock.until(fault.at.0);
         let too_late = Cause::TooLate { kind: "fault", target: "the test" };
-        self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        self.load_ended.run_until_cancelled(due).await.ok_or(too_late)?;
         let start_s = since_s(origin);
         bar.announce(&format!("{} at {start_s:.1} s", function.name));
-        function.inject(&self.over).await;
+        function.inject(&self.load_ended).await;
         let end_s = since_s(origin);
         bar.announce(&format!("{} has returned at {end_s:.1} s", function.name));
-        self.done.lock().push(Fault::own(&function.name, start_s, end_s));
+        self.recorded.lock().push(Fault::own(&function.name, start_s, end_s));
         Ok(())
     }
 
@@ -426,15 +426,15 @@ impl<'a> Timeline<'a> {
     ) -> usize {
         let start_s = since_s(origin);
         bar.announce(&format!("{} {victim} at {start_s:.1} s", kind.name()));
-        let mut done = self.done.lock();
-        done.push(Fault { kind, victim, start_s, end_s: None });
-        done.len() - 1
+        let mut recorded = self.recorded.lock();
+        recorded.push(Fault { kind, victim, start_s, end_s: None });
+        recorded.len() - 1
     }
 
     /// Records that the fault with this index is over now.
     fn record_end(&self, index: usize, origin: Nanos, bar: &TrialBar) {
         let end_s = since_s(origin);
-        let fault = &mut self.done.lock()[index];
+        let fault = &mut self.recorded.lock()[index];
         fault.end_s = Some(end_s);
         let what = if fault.only_slows() { "is no longer slowed" } else { "answers again" };
         bar.announce(&format!("{} {what} at {end_s:.1} s", fault.victim));

@@ -24,7 +24,7 @@ use queuebench_model::{CurveRecord, Phase, RateStep, Stage, StepLimit, Subject, 
 use queuebench_reports::conclusion::{Curve, CurvePoint, rate_step};
 use queuebench_reports::run::Run;
 
-use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
+use super::{Decision, Keep, Purpose, Rounds, Schedule, Step, TrialOrder};
 use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder, steps_of};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
@@ -66,13 +66,13 @@ pub(crate) struct Climbs {
     are_rounds_over: bool,
     /// One for each benchmark.
     climbers: Vec<Climber>,
-    steps: VecDeque<Step>,
+    queued_steps: VecDeque<Step>,
     /// The benchmark that climbs next, because it has just had its trial of a round.
-    due: Option<usize>,
+    next_climber: Option<usize>,
     /// The turns after the rounds so far.
     turns: usize,
     /// The time in climbs, which is not charged to the budget of the rounds.
-    climbed: Duration,
+    time_in_climbs: Duration,
     /// When the running climb was ordered; `None` if no climb runs.
     climb_begun: Option<Duration>,
     /// When the next provisional page is due.
@@ -100,10 +100,10 @@ impl Climbs {
             wants_all_rounds,
             are_rounds_over: false,
             climbers: Vec::new(),
-            steps: VecDeque::new(),
-            due: None,
+            queued_steps: VecDeque::new(),
+            next_climber: None,
             turns: 0,
-            climbed: Duration::ZERO,
+            time_in_climbs: Duration::ZERO,
             climb_begun: None,
             report_due: Duration::ZERO,
             report_pause: REPORT_PAUSE,
@@ -168,7 +168,7 @@ impl Climbs {
     fn order_climb(&mut self, index: usize, profile: Profile) -> Step {
         let climber = &mut self.climbers[index];
         climber.climbs += 1;
-        Step::Try(Box::new(Turn {
+        Step::RunTrial(Box::new(TrialOrder {
             benchmark: index,
             position: index,
             purpose: Purpose::Climb { number: climber.climbs },
@@ -190,17 +190,18 @@ impl Climbs {
             return None;
         }
         // The time spent in climbs is not charged to the budget of the rounds.
-        let Some(step) = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.climbed)) else {
+        let Some(step) = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.time_in_climbs))
+        else {
             self.are_rounds_over = true;
             return None;
         };
-        if let Step::Try(turn) = &step {
-            let index = turn.benchmark;
+        if let Step::RunTrial(order) = &step {
+            let index = order.benchmark;
             // A climb of the same benchmark follows this trial.
-            self.due = Some(index);
+            self.next_climber = Some(index);
             if !self.climbers[index].is_warm {
                 self.climbers[index].is_warm = true;
-                self.steps.push_back(step);
+                self.queued_steps.push_back(step);
                 return Some(Step::WarmUp(index));
             }
         }
@@ -212,7 +213,7 @@ impl Climbs {
     /// nothing is left.
     fn choose_step(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         let record = records.first()?;
-        if let Some(index) = self.due.take()
+        if let Some(index) = self.next_climber.take()
             && let Some(climb) = self.next_climb(benchmarks, record, index)
         {
             return Some(climb);
@@ -242,41 +243,41 @@ impl Climbs {
     fn record_climb(
         &mut self,
         benchmark: &Benchmark,
-        turn: &Turn,
+        order: &TrialOrder,
         trial: &Trial,
         subject: &mut Subject,
     ) -> String {
-        let climber = &mut self.climbers[turn.benchmark];
+        let climber = &mut self.climbers[order.benchmark];
         // A subject's first climb gives the user something new to see, so it gets a provisional page.
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
-        let mut steps = measured_steps(benchmark, &turn.profile, trial);
+        let mut steps = measured_steps(benchmark, &order.profile, trial);
         let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
         if is_overload {
             // Requests that fail in a deliberate overload are not held against the subject, only those at kept rates.
-            subject.count_overloaded_climb(trial, kept_phases(&turn.profile, trial, &steps));
+            subject.count_overloaded_climb(trial, kept_phases(&order.profile, trial, &steps));
         } else {
-            subject.count_trial(Stage::Curve, false, trial);
+            subject.count_trial(Stage::Curve, is_overload, trial);
         }
         subject.curve.add_errors(&trial.rejections);
 
-        // `end` stops the subject's climbs at once, and `fail` does so the second time. Cleared steps give no points.
+        // Cleared steps give the curve no points.
         if let Some(cause) = &trial.cut_short {
-            climber.end(subject, cause.clone());
+            climber.end_curve(subject, cause.clone());
         } else if !trial.delivery.violations.is_empty() {
-            climber.end(subject, "it broke its guarantee".to_owned());
-        } else if let Some(per_s) = dead_at(trial, &steps, subject) {
+            climber.end_curve(subject, "it broke its guarantee".to_owned());
+        } else if let Some(per_s) = rate_at_which_it_died(trial, &steps, subject) {
             steps.clear();
             let cause = format!("every request failed at {}, which it had kept up with", per_second(per_s));
-            climber.end(subject, cause);
+            climber.end_curve(subject, cause);
         } else if !is_overload && let Some(doubt) = trial.outcome().cause() {
             steps.clear();
-            climber.fail(subject, format!("its trials are not verified ({doubt})"));
+            climber.count_failure(subject, format!("its trials are not verified ({doubt})"));
         } else if steps.is_empty() {
-            climber.fail(subject, "its trials measured nothing".to_owned());
+            climber.count_failure(subject, "its trials measured nothing".to_owned());
         } else if climber.climbs >= CLIMBS_MAX {
-            climber.end(subject, format!("its end moved for {CLIMBS_MAX} trials"));
+            climber.end_curve(subject, format!("its end moved for {CLIMBS_MAX} trials"));
         }
 
         if climber.is_checking
@@ -290,7 +291,7 @@ impl Climbs {
         // climb only shows which rates to try, and the second climb replaces its steps. That does not work with several
         // shards, where each climb has a single rate.
         let is_second = climber.climbs == 2 && !climber.has_ended && !steps.is_empty();
-        if is_second && !subject.is_embedded() && turn.profile.shards == 1 {
+        if is_second && !subject.is_embedded() && order.profile.shards == 1 {
             subject.curve.steps.clear();
         }
         subject.curve.steps.extend(&steps);
@@ -301,15 +302,15 @@ impl Climbs {
 impl Climber {
     /// Counts a trial without a usable result. After `FAILURES_MAX` of them, the subject's curve ends with this
     /// `cause`.
-    fn fail(&mut self, subject: &mut Subject, cause: String) {
+    fn count_failure(&mut self, subject: &mut Subject, cause: String) {
         self.failures += 1;
         if self.failures >= FAILURES_MAX {
-            self.end(subject, cause);
+            self.end_curve(subject, cause);
         }
     }
 
     /// Gives the subject no further climb, and records why.
-    fn end(&mut self, subject: &mut Subject, cause: String) {
+    fn end_curve(&mut self, subject: &mut Subject, cause: String) {
         self.has_ended = true;
         subject.curve.ended_early = Some(cause);
     }
@@ -330,19 +331,20 @@ impl Schedule for Climbs {
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         // If the last step was a climb, it has just ended.
         if let Some(begun) = self.climb_begun.take() {
-            self.climbed += elapsed.saturating_sub(begun);
+            self.time_in_climbs += elapsed.saturating_sub(begun);
             if elapsed >= self.report_due {
                 self.report_due = elapsed + self.report_pause;
                 self.report_pause *= 2;
                 self.is_report_wanted = true;
             }
             if std::mem::take(&mut self.is_report_wanted) {
-                return Some(Step::Report("it has only the first trials".to_owned()));
+                return Some(Step::DrawProvisionalReport("it has only the first trials".to_owned()));
             }
         }
-        let step = self.steps.pop_front().or_else(|| self.choose_step(benchmarks, records, elapsed))?;
-        if let Step::Try(turn) = &step
-            && let Purpose::Climb { .. } = turn.purpose
+        let step =
+            self.queued_steps.pop_front().or_else(|| self.choose_step(benchmarks, records, elapsed))?;
+        if let Step::RunTrial(order) = &step
+            && let Purpose::Climb { .. } = order.purpose
         {
             self.climb_begun = Some(elapsed);
         }
@@ -350,40 +352,43 @@ impl Schedule for Climbs {
     }
 
     /// Records a climb in the subject's curve only. A trial of a round counts for the subject's figures as usual.
-    fn tell(
+    fn take_result(
         &mut self,
         benchmark: &Benchmark,
-        turn: &Turn,
+        order: &TrialOrder,
         result: &TrialResult,
         record: &mut Run,
-    ) -> (Keep, Option<String>) {
+    ) -> Decision {
         let trial = match result {
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => Ok(finished.judged(record)),
             TrialResult::Failed(reason) => Err(reason),
         };
         let subject = record.subjects.iter_mut().find(|subject| subject.name == benchmark.request.name);
         let subject = subject.expect("only admitted systems are tried");
-        if let Purpose::Climb { .. } = turn.purpose {
-            return match trial {
-                Ok(trial) => (Keep::Nothing, Some(self.record_climb(benchmark, turn, &trial, subject))),
+        if let Purpose::Climb { .. } = order.purpose {
+            let line_for_user = match trial {
+                Ok(trial) => Some(self.record_climb(benchmark, order, &trial, subject)),
                 Err(reason) => {
-                    self.climbers[turn.benchmark].fail(subject, format!("its trials failed ({reason})"));
-                    (Keep::Nothing, None)
+                    self.climbers[order.benchmark]
+                        .count_failure(subject, format!("its trials failed ({reason})"));
+                    None
                 }
             };
+            return Decision { keep: Keep::Nothing, line_for_user };
         }
         // A round gives the curve no points, since its phases begin otherwise than the steps of a climb.
         let is_whole = matches!(result, TrialResult::Whole(_));
         let is_verified = trial.is_ok_and(|trial| trial.outcome().cause().is_none());
         if !(is_whole && is_verified) {
             // The run reports the unsound round already. Count it against the curve, since climbs would fare no better.
-            self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
+            self.climbers[order.benchmark]
+                .count_failure(subject, "its trials gave no sound result".to_owned());
         }
-        (Keep::Always, None)
+        Decision { keep: Keep::Always, line_for_user: None }
     }
 
-    fn end(&self, record: &mut Run) {
-        self.rounds.end(record);
+    fn write_findings(&self, record: &mut Run) {
+        self.rounds.write_findings(record);
     }
 }
 
@@ -439,7 +444,7 @@ fn kept_phases<'t>(profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &
 /// Detects a subject that has stopped working: every request of this climb failed, though the subject kept up with the
 /// climb's first rate before. Returns that rate, or `None` if the subject is not dead. No overload explains such a
 /// failure, and further climbs would only spoil the points that the curve has.
-fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> {
+fn rate_at_which_it_died(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> {
     let per_s = steps.first()?.offered_per_s;
     let mut measured = trial.phases.iter().filter(|phase| phase.measured);
     let is_dead = measured.all(|phase| phase.acknowledged() == 0 && phase.ended() > 0);

@@ -11,13 +11,13 @@ use queuebench_reports::gate::Slo;
 use queuebench_reports::run::Run;
 
 use super::probe::{self, JudgedProbe};
-use super::{Keep, Purpose, Schedule, Step, Turn, curve};
+use super::{Decision, Keep, Purpose, Schedule, Step, TrialOrder, curve};
 use crate::run::engine::{ENDED_EARLY, INTERRUPTED};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
 /// The rates at which one subject is held, until one of them lasts.
-pub(crate) struct Ladder {
+pub(crate) struct HoldPlan {
     pub(crate) subject: String,
     /// The length of each hold.
     pub(crate) length: Duration,
@@ -40,20 +40,20 @@ pub(crate) struct Holds {
 
 struct HeldSubject {
     /// It has only the rates that are still to be tried.
-    ladder: Ladder,
+    plan: HoldPlan,
     /// The holds so far that were judged by an objective.
     probes: Vec<Probe>,
 }
 
 impl Holds {
-    pub(crate) fn new(slo: &[Slo], has_faults: bool, phase: Phase, ladders: Vec<Ladder>) -> Self {
-        let subjects = ladders.into_iter().map(|ladder| HeldSubject { ladder, probes: Vec::new() }).collect();
+    pub(crate) fn new(slo: &[Slo], has_faults: bool, phase: Phase, plans: Vec<HoldPlan>) -> Self {
+        let subjects = plans.into_iter().map(|plan| HeldSubject { plan, probes: Vec::new() }).collect();
         Self { slo: slo.to_vec(), has_faults, phase, checks_curve: false, subjects }
     }
 
     /// Holds that check the end of each subject's curve.
-    pub(crate) fn of_curve(phase: Phase, ladders: Vec<Ladder>) -> Self {
-        Self { checks_curve: true, ..Self::new(&[], false, phase, ladders) }
+    pub(crate) fn of_curve(phase: Phase, plans: Vec<HoldPlan>) -> Self {
+        Self { checks_curve: true, ..Self::new(&[], false, phase, plans) }
     }
 }
 
@@ -61,19 +61,19 @@ impl Schedule for Holds {
     fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
         // A subject that was skipped has no benchmark.
         self.subjects
-            .retain(|held| benchmarks.iter().any(|benchmark| benchmark.request.name == held.ladder.subject));
+            .retain(|held| benchmarks.iter().any(|benchmark| benchmark.request.name == held.plan.subject));
     }
 
     /// Returns a hold of the first subject that has a rate left to try, at the highest such rate.
     fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], _: Duration) -> Option<Step> {
-        let index = self.subjects.iter().position(|held| !held.ladder.rates_per_s.is_empty())?;
-        let ladder = &self.subjects[index].ladder;
-        let rate_per_s = ladder.rates_per_s[0];
-        let mut profile = hold_profile(&benchmarks[index].profile, &self.phase, rate_per_s, ladder.length);
+        let index = self.subjects.iter().position(|held| !held.plan.rates_per_s.is_empty())?;
+        let plan = &self.subjects[index].plan;
+        let rate_per_s = plan.rates_per_s[0];
+        let mut profile = hold_profile(&benchmarks[index].profile, &self.phase, rate_per_s, plan.length);
         // The benchmark's profile is that of the longest hold, so its time for draining the queue is enough for any
         // hold.
         profile.drain_deadline = benchmarks[index].profile.drain_deadline;
-        Some(Step::Try(Box::new(Turn {
+        Some(Step::RunTrial(Box::new(TrialOrder {
             benchmark: index,
             position: index,
             purpose: Purpose::Hold { rate_per_s },
@@ -84,27 +84,27 @@ impl Schedule for Holds {
 
     /// Judges a hold and records it. If the subject did not sustain the rate, it keeps its lower rates for another
     /// hold. The figures of each hold replace those of the subject's earlier ones.
-    fn tell(
+    fn take_result(
         &mut self,
         benchmark: &Benchmark,
-        turn: &Turn,
+        order: &TrialOrder,
         result: &TrialResult,
         record: &mut Run,
-    ) -> (Keep, Option<String>) {
-        let held = &mut self.subjects[turn.benchmark];
+    ) -> Decision {
+        let held = &mut self.subjects[order.benchmark];
         // This hold is the subject's last, unless its verdict puts the lower rates back.
-        let mut lower_rates = std::mem::take(&mut held.ladder.rates_per_s);
+        let mut lower_rates = std::mem::take(&mut held.plan.rates_per_s);
         let rate_per_s = lower_rates.remove(0);
         let trial = match result {
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => finished.judged(record),
             TrialResult::Failed(_) => {
-                record.subjects[turn.benchmark].stages.holds.push(failed_hold(rate_per_s));
-                return (Keep::InPlaceOfCandidates, None);
+                record.subjects[order.benchmark].stages.holds.push(failed_hold(rate_per_s));
+                return Decision { keep: Keep::InPlaceOfCandidates, line_for_user: None };
             }
         };
         let trial = &*trial;
         let is_interrupted = matches!(result, TrialResult::Interrupted(_));
-        let mut hold = unjudged_hold(rate_per_s, &turn.profile, trial, is_interrupted);
+        let mut hold = unjudged_hold(rate_per_s, &order.profile, trial, is_interrupted);
         let is_whole = hold.verdict != Some(Verdict::CutShort);
 
         // The hold of a curve only has to keep up with its rate (first branch). A hold with conditions is judged by
@@ -115,14 +115,14 @@ impl Schedule for Holds {
             && is_whole
             && let Some(per_s) = hold.rate_per_s
             && let Some(last_phase) = trial.phases.len().checked_sub(1)
-            && let Some(step) = curve::phase_as_step(benchmark, &turn.profile, trial, last_phase, per_s)
+            && let Some(step) = curve::phase_as_step(benchmark, &order.profile, trial, last_phase, per_s)
         {
             is_overload = !step.kept_up;
             // No lower rate mends a broken guarantee.
             if is_overload && trial.delivery.violations.is_empty() {
-                held.ladder.rates_per_s = lower_rates;
+                held.plan.rates_per_s = lower_rates;
             }
-            record.subjects[turn.benchmark].curve.holds.push(RateStep { length_s: hold.length_s, ..step });
+            record.subjects[order.benchmark].curve.holds.push(RateStep { length_s: hold.length_s, ..step });
             line_for_user = Some(curve::describe_steps(&[step]));
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
             let mut slo = self.slo.clone();
@@ -130,11 +130,11 @@ impl Schedule for Holds {
             slo.retain(|condition| !condition.metric().needs_event(self.has_faults));
             let per_s = hold.rate_per_s.unwrap_or_default();
             let JudgedProbe { assessment, probe, line } =
-                probe::judge(&slo, benchmark, &turn.profile, per_s, ProbeKind::Confirmation, trial, record);
+                probe::judge(&slo, benchmark, &order.profile, per_s, ProbeKind::Confirmation, trial, record);
             // A miss is an expected overload only while a lower rate is left. At the lowest rate it counts in full.
             is_overload = assessment.verdict != Verdict::Met && !lower_rates.is_empty();
             if is_overload && probe.violations.is_empty() && !is_interrupted {
-                held.ladder.rates_per_s = lower_rates;
+                held.plan.rates_per_s = lower_rates;
             }
             hold.verdict = Some(assessment.verdict);
             hold.reasons = assessment.reasons;
@@ -143,12 +143,12 @@ impl Schedule for Holds {
             line_for_user = Some(line);
         }
 
-        let subject = &mut record.subjects[turn.benchmark];
+        let subject = &mut record.subjects[order.benchmark];
         subject.count_trial(Stage::Holds, is_overload, trial);
         subject.stages.holds.push(hold);
         // The subject's result rests on its last hold, so record if that hold's delivery could not be verified. This is
         // expected, and not recorded, if the hold fell behind the rate of its curve.
-        let is_last = held.ladder.rates_per_s.is_empty();
+        let is_last = held.plan.rates_per_s.is_empty();
         let fell_behind_curve = self.checks_curve && is_overload;
         if is_last
             && is_whole
@@ -157,23 +157,23 @@ impl Schedule for Holds {
         {
             subject.add_not_verified_elsewhere(&format!("in its soak test, {doubt}"));
         }
-        (Keep::InPlaceOfCandidates, line_for_user)
+        Decision { keep: Keep::InPlaceOfCandidates, line_for_user }
     }
 
     /// Records the holds that never ran and, if the holds were judged by conditions, the rate that lasted for each
     /// subject.
-    fn end(&self, record: &mut Run) {
+    fn write_findings(&self, record: &mut Run) {
         let mut capacities = Vec::new();
         let mut rates_per_s = Vec::new();
-        for HeldSubject { ladder, probes } in &self.subjects {
+        for HeldSubject { plan, probes } in &self.subjects {
             rates_per_s.extend(probes.iter().map(|probe| probe.offered_per_s));
-            let Some(subject) = record.subjects.iter_mut().find(|it| it.name == ladder.subject) else {
+            let Some(subject) = record.subjects.iter_mut().find(|it| it.name == plan.subject) else {
                 continue;
             };
-            if !ladder.rates_per_s.is_empty() {
+            if !plan.rates_per_s.is_empty() {
                 subject.stages.holds.push(HoldResult::not_run(ENDED_EARLY));
             }
-            let (highest_per_s, limited_by) = lasted(&subject.stages.holds);
+            let (highest_per_s, limited_by) = rate_that_lasted(&subject.stages.holds);
             capacities.push(Capacity {
                 subject: subject.name.clone(),
                 highest_per_s,
@@ -233,7 +233,7 @@ fn unjudged_hold(
 
 /// Returns the rate that lasted through its hold (`None` if no rate did), and what kept it from being higher. `holds`
 /// are those of one subject, in the order in which they ran.
-pub(crate) fn lasted(holds: &[HoldResult]) -> (Option<f64>, CapacityLimit) {
+pub(crate) fn rate_that_lasted(holds: &[HoldResult]) -> (Option<f64>, CapacityLimit) {
     let highest_per_s = match holds.last() {
         Some(last) if last.verdict == Some(Verdict::Met) => last.rate_per_s,
         _ => None,

@@ -28,7 +28,7 @@ use queuebench_reports::conclusion::{behind_in_calm_trials, short_of_calm_trials
 use queuebench_reports::gate::GateResult;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
-use super::{Extent, Purpose, Schedule, Step, Turn};
+use super::{Extent, Purpose, Schedule, Step, TrialOrder};
 use crate::run::engine::journal::summarized;
 use crate::run::experiment::Gates;
 use crate::run::testbed::benchmark::Benchmark;
@@ -53,7 +53,7 @@ pub(crate) struct Rounds {
     latest_round_began: Duration,
     latest_round_trials: usize,
     /// Whether the latest round was only for the subjects that lack calm trials.
-    is_catching_up: bool,
+    is_for_unlucky_only: bool,
     /// The benchmarks of all batches so far.
     benchmarks_begun: usize,
     /// The comparisons that were open when the budget ran out.
@@ -80,7 +80,7 @@ impl Rounds {
             steps: VecDeque::new(),
             latest_round_began: Duration::ZERO,
             latest_round_trials: 0,
-            is_catching_up: false,
+            is_for_unlucky_only: false,
             benchmarks_begun: 0,
             left_open: Vec::new(),
         }
@@ -117,14 +117,14 @@ impl Rounds {
         // full round does not fit.
         let mut unlucky = behind_in_calm_trials(&so_far);
         unlucky.retain(|index| round.benchmarks.contains(index));
-        let is_their_turn = !self.is_catching_up || !self.fits_budget(round.benchmarks.len(), elapsed);
-        self.is_catching_up = !unlucky.is_empty() && is_their_turn;
-        if self.is_catching_up {
+        let is_their_turn = !self.is_for_unlucky_only || !self.fits_budget(round.benchmarks.len(), elapsed);
+        self.is_for_unlucky_only = !unlucky.is_empty() && is_their_turn;
+        if self.is_for_unlucky_only {
             round = WantedRound { reason: too_few_calm_trials(&so_far, &unlucky), benchmarks: unlucky };
         }
 
         if !self.fits_budget(round.benchmarks.len(), elapsed) {
-            // Remember what is still undecided, for the warning in `end`.
+            // Remember what is still undecided, for the warning in `write_findings`.
             self.left_open = gate_names(&open_gates);
             self.left_open.extend(comparison_names(&undecided(&so_far)));
             return None;
@@ -147,7 +147,7 @@ impl Rounds {
     fn plan_round(&mut self, benchmarks: &[Benchmark], chosen: &[usize]) {
         let round = self.planned_rounds;
         if self.is_report_due() {
-            self.steps.push_back(Step::Report(format!("it has the first {round} rounds")));
+            self.steps.push_back(Step::DrawProvisionalReport(format!("it has the first {round} rounds")));
         }
         // If benchmarks run one at a time, each is a batch of its own, and their positions count on across the batches.
         let in_earlier_batches = self.benchmarks_begun - benchmarks.len();
@@ -168,7 +168,7 @@ impl Rounds {
             for position in 0..of_point.len() {
                 // The order rotates, so that each round has another subject first.
                 let benchmark = of_point[(position + round as usize) % of_point.len()];
-                self.steps.push_back(Step::Try(Box::new(Turn {
+                self.steps.push_back(Step::RunTrial(Box::new(TrialOrder {
                     benchmark,
                     position: in_earlier_batches + position,
                     purpose: Purpose::Round { round, extent },
@@ -218,7 +218,7 @@ impl Schedule for Rounds {
     }
 
     /// Adds a warning to the record if the budget ran out while comparisons were undecided.
-    fn end(&self, record: &mut Run) {
+    fn write_findings(&self, record: &mut Run) {
         if self.left_open.is_empty() {
             return;
         }

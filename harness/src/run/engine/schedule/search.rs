@@ -10,7 +10,7 @@ use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, Pro
 use queuebench_reports::run::Run;
 
 use super::probe::{self, JudgedProbe};
-use super::{Keep, Purpose, Schedule, Step, Turn};
+use super::{Decision, Keep, Purpose, Schedule, Step, TrialOrder};
 use crate::capacity::{Search, Verdict};
 use crate::run::experiment::CapacityTask;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
@@ -24,7 +24,7 @@ const FAILURES_MAX: u32 = 2;
 pub(crate) struct Searches {
     task: CapacityTask,
     /// In a search for headroom, the rate of the objective, which is known to hold.
-    above_per_s: Option<f64>,
+    objective_per_s: Option<f64>,
     subjects: Vec<SubjectSearch>,
     /// The turns so far, also those of subjects whose search had ended.
     turns: usize,
@@ -43,18 +43,18 @@ struct SubjectSearch {
 }
 
 impl Searches {
-    pub(crate) fn new(task: CapacityTask, above_per_s: Option<f64>) -> Self {
-        Self { task, above_per_s, subjects: Vec::new(), turns: 0, begun: Duration::ZERO }
+    pub(crate) fn new(task: CapacityTask, objective_per_s: Option<f64>) -> Self {
+        Self { task, objective_per_s, subjects: Vec::new(), turns: 0, begun: Duration::ZERO }
     }
 
     /// Returns the next trial of the benchmark with this index, or `None` if its search has ended. `position` is the
     /// trial's place in its round.
-    fn next_probe(&self, benchmarks: &[Benchmark], index: usize, position: usize) -> Option<Turn> {
+    fn next_probe(&self, benchmarks: &[Benchmark], index: usize, position: usize) -> Option<TrialOrder> {
         let subject = &self.subjects[index];
-        // In a search for headroom (`above_per_s`), a subject that broke its guarantee has missed the objective, and so
+        // In a search for headroom, a subject that broke its guarantee has missed the objective, and so
         // has no headroom to search for.
         let has_broken_guarantee = subject.probes.iter().any(|probe| !probe.violations.is_empty());
-        if self.above_per_s.is_some() && has_broken_guarantee {
+        if self.objective_per_s.is_some() && has_broken_guarantee {
             return None;
         }
         if subject.failures >= FAILURES_MAX {
@@ -64,7 +64,7 @@ impl Searches {
         // A server keeps the memory that it took in an overload, which would make a lower rate miss a limit on memory.
         let limits_memory = self.task.slo.iter().any(|slo| slo.metric() == Metric::RssPeak);
         let follows_overload = subject.probes.last().is_some_and(|last| !last.holds);
-        Some(Turn {
+        Some(TrialOrder {
             benchmark: index,
             position,
             purpose: Purpose::Probe { rate_per_s, kind },
@@ -79,7 +79,7 @@ impl Schedule for Searches {
         self.begun = elapsed;
         self.subjects.clear();
         for benchmark in benchmarks {
-            let search = match self.above_per_s {
+            let search = match self.objective_per_s {
                 Some(rate) => Search::above(self.task.bounds, rate),
                 None => Search::new(self.task.bounds),
             };
@@ -107,31 +107,31 @@ impl Schedule for Searches {
             let position = self.turns % benchmarks.len();
             self.turns += 1;
             let index = (position + round) % benchmarks.len();
-            if let Some(turn) = self.next_probe(benchmarks, index, position) {
-                return Some(Step::Try(Box::new(turn)));
+            if let Some(order) = self.next_probe(benchmarks, index, position) {
+                return Some(Step::RunTrial(Box::new(order)));
             }
         }
         None
     }
 
     /// Judges a probe, moves its subject's search on, and writes the results so far into the record.
-    fn tell(
+    fn take_result(
         &mut self,
         benchmark: &Benchmark,
-        turn: &Turn,
+        order: &TrialOrder,
         result: &TrialResult,
         record: &mut Run,
-    ) -> (Keep, Option<String>) {
-        let subject = &mut self.subjects[turn.benchmark];
+    ) -> Decision {
+        let subject = &mut self.subjects[order.benchmark];
         let mut line_for_user = None;
         // The search has not moved since it chose this trial, so it still names the trial's rate.
         let keep = match (result, subject.search.next()) {
             (TrialResult::Whole(finished), Some((rate_per_s, kind))) => {
                 let trial = &*finished.judged(record);
                 let JudgedProbe { probe, line, assessment } =
-                    probe::judge(&self.task.slo, benchmark, &turn.profile, rate_per_s, kind, trial, record);
+                    probe::judge(&self.task.slo, benchmark, &order.profile, rate_per_s, kind, trial, record);
                 line_for_user = Some(line);
-                let recorded = &mut record.subjects[turn.benchmark];
+                let recorded = &mut record.subjects[order.benchmark];
                 // A probe that did not hold is counted as an overload, in which failed requests are expected.
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
                 let reason = trial.cut_short.clone().or_else(|| probe.reason.clone());
@@ -157,17 +157,18 @@ impl Schedule for Searches {
             // Half a trial says nothing about its rate.
             (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), _) => {
                 let trial = finished.judged(record);
-                record.subjects[turn.benchmark].count_trial(Stage::Probes, true, &trial);
+                let is_overload = true;
+                record.subjects[order.benchmark].count_trial(Stage::Probes, is_overload, &trial);
                 if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }
             }
         };
-        // `end` only writes the results so far. Do that after every probe, so that a killed run keeps what was found.
-        self.end(record);
-        (keep, line_for_user)
+        // Write the results after every probe, so that a killed run keeps what was found.
+        self.write_findings(record);
+        Decision { keep, line_for_user }
     }
 
     /// Writes each subject's capacity so far into the record.
-    fn end(&self, record: &mut Run) {
+    fn write_findings(&self, record: &mut Run) {
         if self.subjects.is_empty() {
             record.capacity = None;
             return;
@@ -175,7 +176,7 @@ impl Schedule for Searches {
         let CapacityTask { slo, bounds, .. } = &self.task;
         record.capacity = Some(CapacitySearch {
             slo: slo.iter().map(ToString::to_string).collect(),
-            bounds_per_s: [self.above_per_s.unwrap_or(bounds.floor_per_s()), bounds.to_per_s],
+            bounds_per_s: [self.objective_per_s.unwrap_or(bounds.floor_per_s()), bounds.to_per_s],
             precision: bounds.precision,
             confirmations: bounds.confirmations,
             subjects: self.subjects.iter().map(SubjectSearch::capacity_so_far).collect(),

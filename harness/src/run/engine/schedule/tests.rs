@@ -27,18 +27,18 @@ fn benchmarks(points: &[usize]) -> Vec<Benchmark> {
 }
 
 /// The trials of a schedule, all of which fail, and what it keeps of each.
-fn turns(schedule: &mut dyn Schedule, benchmarks: &[Benchmark]) -> Vec<(Turn, Keep)> {
+fn trials(schedule: &mut dyn Schedule, benchmarks: &[Benchmark]) -> Vec<(TrialOrder, Keep)> {
     let (mut record, mut all) = (Run::default(), Vec::new());
     schedule.begin(benchmarks, Duration::ZERO);
     while let Some(step) = schedule.next(benchmarks, &[&record], Duration::ZERO) {
-        if let Step::Try(turn) = step {
-            let (keep, _) = schedule.tell(
-                &benchmarks[turn.benchmark],
-                &turn,
+        if let Step::RunTrial(order) = step {
+            let Decision { keep, .. } = schedule.take_result(
+                &benchmarks[order.benchmark],
+                &order,
                 &TrialResult::Failed(String::new()),
                 &mut record,
             );
-            all.push((*turn, keep));
+            all.push((*order, keep));
         }
     }
     all
@@ -51,15 +51,15 @@ const BOUNDS: Bounds =
 fn each_round_rotates_the_subjects_and_reverses_the_points() {
     let benchmarks = benchmarks(&[0, 0, 1, 1]);
     let mut rounds = Rounds::new(&benchmarks[0].profile, &Gates::default(), vec![String::new(); 2]);
-    let turns = turns(&mut rounds, &benchmarks);
-    assert_eq!(Vec::from_iter(turns.iter().map(|(turn, _)| turn.benchmark)), [0, 1, 2, 3, 3, 2, 1, 0]);
+    let trials = trials(&mut rounds, &benchmarks);
+    assert_eq!(Vec::from_iter(trials.iter().map(|(order, _)| order.benchmark)), [0, 1, 2, 3, 3, 2, 1, 0]);
 }
 
 #[test]
 fn probes_and_holds_send_the_messages_of_their_phase() {
     let (benchmarks, step) = (benchmarks(&[0]), Duration::from_secs(1));
     let task = CapacityTask { slo: Vec::new(), bounds: BOUNDS, step, time_limit: step * 60 };
-    let probes = turns(&mut Searches::new(task, None), &benchmarks);
+    let probes = trials(&mut Searches::new(task, None), &benchmarks);
     assert_eq!(Vec::from_iter(probes.iter().map(|(_, keep)| *keep)), [Keep::Nothing, Keep::Always]);
     let own = &benchmarks[0].profile.phases[0];
     for profile in [&probes[0].0.profile, &hold_profile(&benchmarks[0].profile, own, None, step * 60)] {
