@@ -15,6 +15,8 @@ RUN useradd --system --uid 10001 kv && mkdir /data && chown kv /data
 COPY --from=build-kv /programs/ /usr/local/bin/
 USER 10001
 VOLUME /data
+# Nothing reaches the loopback interface of a container.
+ENV KV_ADDR=:8081
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/kvnode"]
 
@@ -29,5 +31,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 RUN useradd --system --uid 10001 pipeline && install -d -o 10001 /data
 COPY --from=build /program /usr/local/bin/program
 USER 10001
+# Nothing reaches the loopback interface of a container.
+ENV BIND_HOST=:: GRPC_ADDR=[::]:50052
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/program"]

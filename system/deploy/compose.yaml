@@ -28,11 +28,12 @@ x-processor: &processor
     retries: 5
     start_period: 10s
 
-x-traces: &traces
+x-service: &service
+  BIND_HOST: "::"
   OTEL_EXPORTER_OTLP_ENDPOINT: "${OTEL_EXPORTER_OTLP_ENDPOINT:-}"
 
 x-processor-environment: &processor-environment
-  <<: *traces
+  <<: *service
   PROCESSOR_PORT: "8082"
   PROCESSOR_WORKERS: "${PROCESSOR_WORKERS:-4}"
   QUEUE_SIZE: "${QUEUE_SIZE:-1000}"
@@ -157,7 +158,7 @@ services:
     image: localhost/queuebench/grpc-server
     restart: unless-stopped
     environment:
-      <<: [*access, *traces]
+      <<: [*access, *service]
       GRPC_ADDR: "[::]:50052"
       PROCESSOR_URL: "${PROCESSOR_URL:-http://processor:8082}"
     volumes: ["${TLS_DIR:-tls}:/tls:ro"]
@@ -176,7 +177,7 @@ services:
     image: localhost/queuebench/ingest
     restart: unless-stopped
     environment:
-      <<: *traces
+      <<: *service
       PROCESSOR_URL: "${PROCESSOR_URL:-http://processor:8082}"
     ports: ["127.0.0.1:${INGEST_PORT:-8081}:8081"]
     networks: [pipeline]
@@ -193,7 +194,7 @@ services:
     image: localhost/queuebench/api-gateway
     restart: unless-stopped
     environment:
-      <<: [*access, *traces]
+      <<: [*access, *service]
       INGEST_URL: "${INGEST_URL:-http://ingest:8081}"
       PROCESSOR_URL: "${PROCESSOR_URL:-http://processor:8082}"
       # For Prometheus, which has no token; not published.

@@ -71,7 +71,7 @@ pub(crate) async fn run(mode: Mode) -> Result<(), Box<dyn Error>> {
     let kit: Arc<OnceLock<ClusterKit>> = Arc::default();
     // Bind the port before publishing it to the cluster.
     let listener = TcpListener::bind(("127.0.0.1", settings.kv_port)).await?;
-    let mut builder = ClusterKit::builder(&settings.node_id, format!(":{}", settings.http_port))
+    let mut builder = ClusterKit::builder(&settings.node_id, format!("127.0.0.1:{}", settings.http_port))
         .cluster_name("example")
         .data_dir(settings.data_dir.join("cluster"))
         .partitions(settings.partitions)

@@ -22,7 +22,7 @@ fn main() -> ExitCode {
   METRICS_PORT                extra port for /metrics, /health and /ready without the token [none]
   API_TLS_CERT, API_TLS_KEY   PEM files for a second listener with TLS [none]
   API_TLS_PORT                TLS port [8443]
-  BIND_HOST                   address to bind [::, which includes IPv4]
+  BIND_HOST                   address to bind [127.0.0.1]; :: is every interface
   MAX_BODY_BYTES              maximum request body size; the queue may take less [1048576]
   MAX_CONNECTIONS             maximum open connections [4096]
   MAX_CONNECTIONS_PER_CLIENT  maximum open connections per client address, 0 for no limit [0]

@@ -21,7 +21,7 @@ fn main() -> ExitCode {
   API_BEARER_TOKEN_FILE       file of accepted tokens, one per line; reloaded on change [none]
   API_TLS_CERT, API_TLS_KEY   PEM files for a second port with TLS [none]
   GRPC_TLS_PORT               TLS port [50054]
-  BIND_HOST                   address to bind for HTTP [::, which includes IPv4]
+  BIND_HOST                   address to bind for HTTP [127.0.0.1]; :: is every interface
   MAX_CONNECTIONS             maximum open connections, of both gRPC ports together [4096]
   MAX_CONNECTIONS_PER_CLIENT  maximum open connections per client address, 0 for no limit [0]
   MAX_IN_FLIGHT               maximum messages in flight [4096]

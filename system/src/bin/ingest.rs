@@ -12,7 +12,7 @@ fn main() -> ExitCode {
   INGEST_PORT                 port [8081]
   PROCESSOR_URL               processors, separated by commas [http://localhost:8082]
   VALIDATE_MESSAGES           refuse records without source or data [false]
-  BIND_HOST                   address to bind [::, which includes IPv4]
+  BIND_HOST                   address to bind [127.0.0.1]; :: is every interface
   MAX_BODY_BYTES              maximum request body size; the queue may take less [1048576]
   MAX_CONNECTIONS             maximum open connections [4096]
   MAX_CONNECTIONS_PER_CLIENT  maximum open connections per client address, 0 for no limit [0]

@@ -36,7 +36,7 @@ fn main() -> ExitCode {
   COMPOSITE_STRATEGY          fail-fast or best-effort [fail-fast]
   PROCESSOR_RESULT_FEED       serve results at /internal/v1/results [false]
   QUEUE_EPHEMERAL             at shutdown, delete the stream or topic created at startup [false]
-  BIND_HOST                   address to bind [::, which includes IPv4]
+  BIND_HOST                   address to bind [127.0.0.1]; :: is every interface
   MAX_BODY_BYTES              maximum request body size at the gateway; an encoded message may be
                               eight times that [1048576]. The broker has its own limit: by default, NATS and
                               Kafka take about 786,000 bytes of data

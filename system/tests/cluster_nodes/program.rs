@@ -95,7 +95,7 @@ async fn a_node_is_made_by_the_documented_variables() {
     assert_eq!(
         shown["cluster"]["nodes"].to_string(),
         format!(
-            r#"[{{"id":"node-7","ip":":{port}","port":0,"name":"Server-7","status":"active","services":{{"kv":":9086"}}}}]"#
+            r#"[{{"id":"node-7","ip":"127.0.0.1:{port}","port":0,"name":"Server-7","status":"active","services":{{"kv":":9086"}}}}]"#
         )
     );
     let config = r#"{"cluster_name":"clusterkit-cluster","partition_count":16,"replication_factor":1}"#;

@@ -135,8 +135,7 @@ pub(super) fn with_host(address: &str) -> String {
 
 /// Whether an address is a loopback address. One without a host counts as loopback.
 pub(super) fn is_loopback(address: &str) -> bool {
-    let Some(address) = parse_address(address) else { return false };
-    address.host_name() == "localhost" || address.ip().is_some_and(|ip| ip.is_loopback())
+    parse_address(address).is_some_and(|address| address.is_loopback())
 }
 
 /// Checks a `host:port` that peers connect to. The host must not be missing or unspecified.

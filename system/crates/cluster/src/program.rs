@@ -3,12 +3,12 @@
 //! It exits with 0 on SIGINT or SIGTERM, and with 1 if it cannot start or its disk fails. A second signal ends it at
 //! once.
 
-use std::{error::Error, num::NonZeroUsize, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{error::Error, net::{IpAddr, SocketAddr}, num::NonZeroUsize, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{Builder, Event, Hooks, Options, health::HealthSettings, tls::TlsOptions};
+use super::{Builder, Event, Hooks, Options, health::HealthSettings, node::is_loopback, tls::TlsOptions};
 use queuebench_raft::program;
 
 /// A node of a cluster that shares members, partitions, custom data and locks.
@@ -24,9 +24,13 @@ pub struct Args {
     /// Where HTTP listens, `:8080` or `host:8080`
     #[arg(long, env = "HTTP_ADDR")]
     http_addr: Option<String>,
-    /// HTTP port on all interfaces; ignored if an HTTP address is given
+    /// HTTP port; ignored if an HTTP address is given
     #[arg(long, env = "HTTP_PORT", default_value_t = 8_080)]
     http_port: u16,
+    /// Host of the HTTP port, `::` for all interfaces; by default 127.0.0.1, or all interfaces if the Raft address or an
+    /// advertised address names a host other than loopback
+    #[arg(long, env = "BIND_HOST", default_value = "", hide_default_value = true)]
+    bind_host: String,
     /// Where Raft listens; derived from the HTTP address by default
     #[arg(long, env = "RAFT_ADDR", default_value = "")]
     raft_addr: String,
@@ -126,6 +130,24 @@ fn service(text: &str) -> Result<(String, String), String> {
 }
 
 impl Args {
+    /// Where HTTP listens. The node stays on loopback unless one of its addresses is for other machines.
+    fn listen_address(&self) -> String {
+        if let Some(address) = &self.http_addr {
+            return address.clone();
+        }
+        let port = self.http_port;
+        let own_addresses = [&self.raft_addr, &self.advertise_addr, &self.advertise_raft_addr];
+        let serves_other_machines =
+            own_addresses.iter().any(|address| !address.is_empty() && !is_loopback(address));
+        match self.bind_host.parse::<IpAddr>() {
+            Ok(ip) if ip.is_unspecified() => format!(":{port}"),
+            Ok(ip) => SocketAddr::new(ip, port).to_string(),
+            Err(_) if !self.bind_host.is_empty() => format!("{}:{port}", self.bind_host),
+            Err(_) if serves_other_machines => format!(":{port}"),
+            Err(_) => format!("127.0.0.1:{port}"),
+        }
+    }
+
     /// Converts the flags to options. Fails rather than start a node without the requested protection.
     fn options(self) -> Result<Options, String> {
         if self.tls_client_certificates && self.tls_cert.is_none() {
@@ -133,6 +155,7 @@ impl Args {
                            TLS: set TLS_CERT, TLS_KEY and TLS_AUTHORITY too";
             return Err(missing.to_owned());
         }
+        let http_addr = self.listen_address();
         let files = self.tls_cert.zip(self.tls_key).zip(self.tls_authority);
         let tls = files.map(|((certificates, key), authority)| TlsOptions {
             certificates,
@@ -140,7 +163,6 @@ impl Args {
             authority,
             require_client_certificates: self.tls_client_certificates,
         });
-        let http_addr = self.http_addr.unwrap_or_else(|| format!(":{}", self.http_port));
         let store = self.kv_port.map(|port| ("kv".to_owned(), format!(":{port}")));
         let known = self.join_addr.into_iter().filter(|address| !address.is_empty());
         Ok(Options {
@@ -271,6 +293,24 @@ mod tests {
 
     use super::*;
     use crate::client::PeerClient;
+
+    #[test]
+    fn a_node_listens_on_loopback_unless_an_address_says_otherwise() {
+        for (flags, http, raft) in [
+            ("", "127.0.0.1:8080", "127.0.0.1:10001"),
+            ("--http-port 8081 --advertise-addr localhost:80", "127.0.0.1:8081", "127.0.0.1:10002"),
+            ("--http-addr :8080", ":8080", "127.0.0.1:10001"),
+            ("--http-addr :8080 --raft-addr :9001", ":8080", ":9001"),
+            ("--bind-host :: --http-port 8081", ":8081", "127.0.0.1:10002"),
+            ("--bind-host ::1", "[::1]:8080", "[::1]:10001"),
+            ("--advertise-addr node2:8080 --advertise-raft-addr node2:10001", ":8080", ":10001"),
+            ("--raft-addr node2:9001", ":8080", "node2:9001"),
+        ] {
+            let line = format!("clusternode --node-id n {flags}");
+            let settings = Args::parse_from(line.split_whitespace()).options().unwrap().check().unwrap();
+            assert_eq!((settings.http_listen.as_str(), settings.raft_listen.as_str()), (http, raft), "{flags}");
+        }
+    }
 
     #[test]
     fn debug_output_hides_secrets() {

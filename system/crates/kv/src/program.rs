@@ -32,8 +32,9 @@ pub struct Args {
     #[arg(long, env = "KV_ID")]
     id: String,
     /// Address to listen on, for clients and peers; without a host, on all interfaces
-    #[arg(long, env = "KV_ADDR", default_value = ":8081")]
-    addr: String,
+    /// [default: 127.0.0.1:8081, or :8081 if --advertise names a host other than loopback]
+    #[arg(long, env = "KV_ADDR")]
+    addr: Option<String>,
     /// Public URL of this node; localhost and the port it listens on if not given
     #[arg(long, env = "KV_ADVERTISE", value_parser = url)]
     advertise: Option<String>,
@@ -195,6 +196,17 @@ async fn bind_if(flag: &str, address: Option<&String>) -> Result<Option<TcpListe
 }
 
 impl Args {
+    /// Where clients and peers are served. The node stays on loopback unless one of its addresses is for other machines.
+    fn listen_address(&self) -> &str {
+        if let Some(address) = &self.addr {
+            return address;
+        }
+        match self.advertise.as_deref().and_then(MemberUrl::parse) {
+            Some(url) if !url.address.is_loopback() => ":8081",
+            _ => "127.0.0.1:8081",
+        }
+    }
+
     fn tls(&self) -> Option<TlsOptions> {
         let files = self.tls_cert.clone().zip(self.tls_key.clone()).zip(self.tls_authority.clone());
         files.map(|((certificates, key), authority)| TlsOptions {
@@ -267,7 +279,7 @@ impl Args {
 
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let listeners = Listeners {
-        http: bind("--addr", &args.addr).await?,
+        http: bind("--addr", args.listen_address()).await?,
         grpc: bind_if("--grpc-addr", args.grpc_addr.as_ref()).await?,
         peers: bind_if("--raft-addr", args.raft_addr.as_ref()).await?,
     };
@@ -350,6 +362,21 @@ mod tests {
             ["kv1:8080", "http://kv1", "http://:8080", "http://::1:8081", "http://[::1:8081", "http://a/b:1"]
         {
             assert!(url(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_node_listens_on_loopback_unless_an_address_says_otherwise() {
+        for (flags, wanted) in [
+            ("", "127.0.0.1:8081"),
+            ("--advertise http://localhost:8081", "127.0.0.1:8081"),
+            ("--advertise http://kv1:8081", ":8081"),
+            ("--advertise http://kv1:8081 --addr 127.0.0.1:9", "127.0.0.1:9"),
+            ("--addr :8080", ":8080"),
+        ] {
+            let line = format!("kvnode --id a --data d {flags}");
+            let args = <super::Args as clap::Parser>::parse_from(line.split_whitespace());
+            assert_eq!(args.listen_address(), wanted, "{flags}");
         }
     }
 

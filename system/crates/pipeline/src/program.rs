@@ -74,8 +74,7 @@ impl Exposure {
         } else {
             tracing::warn!(
                 %address,
-                "without a log-in, anyone who can reach this port can {may}; restrict access with {closed_by}, \
-                 or set BIND_HOST=127.0.0.1 to accept local clients only"
+                "without a log-in, anyone who can reach this port can {may}; restrict access with {closed_by}"
             );
         }
     }

@@ -48,6 +48,12 @@ impl Address {
     pub fn ip(&self) -> Option<IpAddr> {
         self.host_name().parse().ok()
     }
+
+    /// Whether the host is `localhost` or a loopback address.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.host_name() == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
+    }
 }
 
 impl fmt::Display for Address {

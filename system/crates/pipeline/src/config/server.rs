@@ -1,6 +1,6 @@
 //! The listen address of an HTTP service and the limits that it enforces on clients.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -11,7 +11,7 @@ use super::{ConfigError, Env};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
-    /// Address to bind. The default is all IPv6 and IPv4 interfaces.
+    /// Address to bind. The default is 127.0.0.1; `::` is all IPv6 and IPv4 interfaces.
     pub host: IpAddr,
     /// Port to bind; 0 takes a free one.
     pub port: u16,
@@ -42,7 +42,7 @@ pub struct ServerConfig {
 impl Default for ServerConfig {
     fn default() -> Self {
         Self {
-            host: IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+            host: IpAddr::V4(Ipv4Addr::LOCALHOST),
             port: 0,
             max_connections: 4_096,
             max_connections_per_client: 0,
@@ -61,13 +61,12 @@ impl Default for ServerConfig {
 impl ServerConfig {
     /// A free port on the loopback interface, for tests and embedding.
     pub fn loopback() -> Self {
-        Self { host: IpAddr::V4(Ipv4Addr::LOCALHOST), ..Self::default() }
+        Self::default()
     }
 
     pub(super) fn apply(&mut self, env: &Env, port: &'static str) -> Result<(), ConfigError> {
         env.port(port, &mut self.port)?;
         if let Some(host) = env.get("BIND_HOST") {
-            // An invalid host is an error: falling back to the default would bind all interfaces.
             self.host = resolve_host(host).ok_or_else(|| ConfigError::Value {
                 name: "BIND_HOST",
                 value: host.to_owned(),

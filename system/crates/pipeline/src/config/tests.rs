@@ -88,6 +88,18 @@ fn a_mistyped_limit_or_host_is_refused_by_name() {
 }
 
 #[test]
+fn every_service_listens_on_loopback_unless_a_host_is_given() {
+    for (variables, wanted) in [(&[][..], "127.0.0.1"), (&[("BIND_HOST", "::")], "::")] {
+        let settings = Settings::load(None, &Env::from_pairs(variables)).unwrap();
+        let Settings { gateway, ingest, processor, grpc, .. } = settings;
+        for server in [gateway.server, ingest.server, processor.server, grpc.http] {
+            assert_eq!(server.host.to_string(), wanted);
+        }
+        assert!(grpc.address.ip().is_loopback());
+    }
+}
+
+#[test]
 fn a_program_ignores_the_variables_of_other_programs() {
     let env = Env::from_pairs(&[("PROCESSOR_WORKERS", "0"), ("GRPC_ADDR", "here"), ("API_PORT", "7")]);
     assert_eq!(Settings::load_part::<GatewayConfig>(None, &env).unwrap().server.port, 7);
