@@ -44,10 +44,15 @@ if have amtool; then
 fi
 if have helm; then
     echo "== helm"
-    helm lint --strict "$here/helm"
+    helm lint --strict "$here/helm" --set queue.type=nats
+    render() { helm template check "$here/helm" --kube-version 1.34.0 --set queue.type=nats "$@"; }
+    if said=$(helm template check "$here/helm" --kube-version 1.34.0 2>&1) || [[ $said != *"set queue.type"* ]]; then
+        echo "error: the chart does not ask for the queue's type" >&2
+        exit 1
+    fi
     for queue in memory nats kafka composite; do
-        helm template check "$here/helm" --kube-version 1.34.0 --set "queue.type=$queue" >"$work/$queue.yaml"
-        for kind in Deployment Service HorizontalPodAutoscaler PodDisruptionBudget; do
+        render --set "queue.type=$queue" >"$work/$queue.yaml"
+        for kind in Deployment Service HorizontalPodAutoscaler PodDisruptionBudget NetworkPolicy; do
             grep -q "^kind: $kind$" "$work/$queue.yaml" || { echo "error: no $kind over $queue" >&2; exit 1; }
         done
     done
@@ -55,24 +60,34 @@ if have helm; then
         echo "error: by default the chart pulls an image that is not ours" >&2
         exit 1
     fi
-    # A mistyped key would leave the default, the non-durable memory queue.
+    # A mistyped key would leave its default.
     for wrong in queue.type=rabbit queue.typ=nats gateway.replicas=two processor.wrokers=3 replicas=1; do
-        if helm template check "$here/helm" --kube-version 1.34.0 --set "$wrong" >/dev/null 2>&1; then
+        if render --set "$wrong" >/dev/null 2>&1; then
             echo "error: the chart takes $wrong" >&2
             exit 1
         fi
     done
     # The gateway and the gRPC server get the token and the certificate; scrapers use a port that needs no token.
-    helm template check "$here/helm" --kube-version 1.34.0 --set gateway.bearerTokenSecret.name=edge \
+    render --set gateway.bearerTokenSecret.name=edge \
         --set gateway.tlsSecret=edge >"$work/locked.yaml"
     for wanted in "2 name: API_BEARER_TOKEN_FILE" "4 secretName: edge" '1 METRICS_PORT, value: "9080"' \
         '1 prometheus.io/port: "9080"' "0 port: 9080"; do
         (($(grep -c -- "${wanted#* }" "$work/locked.yaml") == ${wanted%% *})) ||
             { echo "error: with token and certificate, the chart should have ${wanted%% *} of: ${wanted#* }" >&2; exit 1; }
     done
+    # Only the public ports are open to all. Each inner port has a rule that names its callers, or has no rule.
+    printf 'networkPolicy: { allowFrom: [{ podSelector: { matchLabels: { app: scraper } } }] }\n' >"$work/scraper"
+    render --show-only templates/network-policy.yaml >"$work/closed.yaml"
+    render --show-only templates/network-policy.yaml --values "$work/scraper" >"$work/scraped.yaml"
+    for wanted in "closed 4 kind: NetworkPolicy" "closed 4 port: " "closed 2 from:" "closed 4 - podSelector:" \
+        "scraped 6 port: " "scraped 4 from:" "scraped 4 app: scraper" "nats 4 name: BIND_HOST"; do
+        read -r file count text <<<"$wanted"
+        (($(grep -c -- "$text" "$work/$file.yaml") == count)) ||
+            { echo "error: the chart, $file, should have $count of: $text" >&2; exit 1; }
+    done
     # Passwords come from secrets and appear in no template; extra variables reach every pod.
     printf 'extraEnv: [{ name: MAX_CONNECTIONS, value: "99" }]\ngateway: { extraEnv: [{ name: API_ONLY, value: "1" }] }\n' >"$work/extra"
-    helm template check "$here/helm" --kube-version 1.34.0 --values "$work/extra" --set queue.type=composite \
+    render --values "$work/extra" --set queue.type=composite \
         --set queue.natsUrlSecret.name=nats-login --set queue.kafkaLoginSecret.name=kafka-login >"$work/secret.yaml"
     for wanted in "1 name: nats-login" "2 name: kafka-login" "0 nats://" "4 name: MAX_CONNECTIONS" "1 name: API_ONLY"; do
         (($(grep -c -- "${wanted#* }" "$work/secret.yaml") == ${wanted%% *})) ||
@@ -87,10 +102,11 @@ if have helm; then
     cp -r "$here/helm" "$work/noted"
     mv "$work/noted/templates/NOTES.txt" "$work/noted/notes"
     printf 'kind: ConfigMap\ndata: { notes: {{ tpl (.Files.Get "notes") . | quote }} }\n' >"$work/noted/templates/notes.yaml"
-    helm template check "$work/noted" --kube-version 1.34.0 --show-only templates/notes.yaml | grep -q "lost with it" ||
+    helm template check "$work/noted" --kube-version 1.34.0 --set queue.type=memory --show-only templates/notes.yaml |
+        grep -q "lost with it" ||
         { echo "error: the notes do not say what several memory queues mean" >&2; exit 1; }
     printf 'queue: { size: 2000000 }\n' >"$work/large"
-    helm template check "$here/helm" --kube-version 1.34.0 --values "$work/large" >"$work/large.yaml"
+    render --values "$work/large" >"$work/large.yaml"
     grep -q 'QUEUE_SIZE, value: "2000000"' "$work/large.yaml" || { echo "error: a large queue has no integer" >&2; exit 1; }
     if have kubernetes-validate; then
         kubernetes-validate --strict --quiet -k 1.34 "$work"/*.yaml "$here"/cluster/statefulset.yaml

@@ -1,7 +1,7 @@
-# Which queue the processors use: memory, nats, kafka or composite. With memory each processor has its own
-# queue, so losing a pod loses its queued messages.
 queue:
-  type: memory
+  # Required: nats, kafka, composite or memory. With memory each processor has its own queue, so losing a pod loses
+  # its queued messages.
+  # type: nats
   size: 1000
   natsUrl: nats://nats:4222
   natsUrlSecret: { name: "", key: url }        # instead of natsUrl, where it holds a password
@@ -26,6 +26,13 @@ logLevel: info
 otlpEndpoint: ""       # trace collector, such as http://collector:4317; empty disables export
 prometheusScrape: true # annotations that scrapers look for
 extraEnv: []           # further variables of every pod, as Kubernetes writes them; each service has its own list too
+
+# Ingest, the processor and the ports for metrics have no log-in, so only the pipeline's own pods reach them.
+networkPolicy:
+  enabled: true
+  # Who else may, as the `from` of a NetworkPolicy. Your Prometheus belongs here:
+  # [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
+  allowFrom: []
 
 # Each service's memory covers three times maxInFlightBytes, plus 30 kB for each of 4,096 connections.
 #

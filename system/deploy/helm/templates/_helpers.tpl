@@ -82,6 +82,7 @@ spec:
           imagePullPolicy: {{ .root.Values.image.pullPolicy }}
           securityContext: {{- toYaml .root.Values.containerSecurityContext | nindent 12 }}
           env:
+            - { name: BIND_HOST, value: "::" }
             - { name: RUST_LOG, value: {{ .root.Values.logLevel | quote }} }
             - { name: LOG_FORMAT, value: {{ .root.Values.logFormat | quote }} }
             {{- with .config.maxInFlightBytes }}

@@ -1,4 +1,5 @@
 {{- $queue := .Values.queue -}}
+{{- $_ := required "set queue.type to nats, kafka or composite, or to memory if a lost pod may lose the messages that it accepted" $queue.type -}}
 {{- $env := list
   (dict "name" "PROCESSOR_PORT" "value" .Values.processor.port)
   (dict "name" "PROCESSOR_WORKERS" "value" .Values.processor.workers)
