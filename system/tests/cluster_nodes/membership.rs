@@ -123,6 +123,31 @@ async fn a_dead_member_is_removed_and_returns_with_its_old_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dead_member_of_three_keeps_its_vote_until_an_administrator_takes_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Vec::from(three(directory.path()).await);
+    let first = nodes.iter().position(|kit| !kit.is_leader()).unwrap();
+    nodes.remove(first).stop().await;
+    until("the first one removed", || nodes.iter().all(|kit| agreed(kit, 2))).await;
+    let second = nodes.remove(nodes.iter().position(|kit| !kit.is_leader()).unwrap());
+    second.stop().await;
+
+    let number = u32::try_from(first).unwrap() + 1;
+    let back = start_again(number, directory.path(), &nodes[0], Recorder::new().0).await;
+    eventually("a write with two of three", async || back.set_custom_data("key", "x").await.is_ok()).await;
+    let is_replaced = |kit: &ClusterKit| {
+        agreed(kit, 2) && kit.snapshot().nodes().iter().all(|node| node.id != *second.node_id())
+    };
+    until("the first one in, and the second one out", || is_replaced(&back)).await;
+    assert_eq!(back.consensus_stats().num_peers, 2);
+
+    eventually("the vote taken", async || back.remove_node(second.node_id()).await.is_ok()).await;
+    until("two voters", || back.consensus_stats().num_peers == 1).await;
+    back.stop().await;
+    nodes[0].stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_machine_takes_over_an_old_name() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = three(directory.path()).await;

@@ -294,7 +294,9 @@ impl World {
         if !node.awake(self.now) || node.intent != Intent::Member || node.join_at > self.now {
             return;
         }
-        if node.joined && self.now - node.last_contact < ASK_AFTER_SILENCE_MS {
+        // A removed member that has kept its vote still gets the log, and learns of its removal there.
+        let knows_its_removal = node.state.departed().contains_key(&node.id);
+        if node.joined && !knows_its_removal && self.now - node.last_contact < ASK_AFTER_SILENCE_MS {
             return;
         }
         self.nodes[at].join_at = self.now + JOIN_RETRY_MS + self.rng.random_range(0..4) * TICK_MS;

@@ -4,6 +4,9 @@
 //! finishes what its predecessor left incomplete: a voter that is not a member, a member that is not a voter, or a
 //! leave without its rebalance. Each of the leader's duties has at most one action due. None depends on another, so one
 //! that is slow or fails need not delay the rest.
+//!
+//! There is one exception. A member that failed its health checks leaves the list and loses its partitions, but keeps
+//! its vote where fewer than [`FEWEST_VOTERS`] would remain.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +23,9 @@ use super::{
 
 /// A rebalance is postponed for at most this many rebalance delays.
 pub const MOST_DELAYS: u32 = 8;
+
+/// Automatic removal leaves at least this many voters. Two would need each other, even when the third is back.
+pub const FEWEST_VOTERS: usize = 3;
 
 /// The inputs to the leader's decision.
 #[derive(Clone, Debug)]
@@ -124,6 +130,13 @@ fn listed_by_raft_id(state: &State) -> BTreeMap<u64, &NodeId> {
     members.filter(|(raft_id, _)| *raft_id != 0).collect()
 }
 
+/// The votes of members that failed their health checks, if the cluster cannot do without them.
+fn kept_votes(view: &LeaderView<'_>, listed: &BTreeMap<u64, &NodeId>) -> BTreeSet<u64> {
+    let failed: BTreeSet<u64> = view.state.departed().values().filter_map(|gone| gone.raft_id).collect();
+    let staying = view.voters.iter().filter(|vote| listed.contains_key(vote) || failed.contains(vote));
+    if staying.count() > FEWEST_VOTERS { BTreeSet::new() } else { failed }
+}
+
 /// Removes a node from Raft that is not a member. Voters go first, because each counts against the quorum. A change
 /// starts only if its new quorum is responsive; otherwise it would hang and block all other changes.
 fn remove_voter(view: &LeaderView<'_>, listed: &BTreeMap<u64, &NodeId>) -> Option<Action> {
@@ -138,7 +151,8 @@ fn remove_voter(view: &LeaderView<'_>, listed: &BTreeMap<u64, &NodeId>) -> Optio
     // A leader that was removed while leading removes itself last.
     let order = |vote: &&u64| (**vote == view.raft_id, **vote);
     let spare = |vote: &&u64| can_spare(**vote, view.voters, view.answering);
-    if let Some(vote) = view.voters.iter().filter(gone).filter(spare).min_by_key(order) {
+    let kept = kept_votes(view, listed);
+    if let Some(vote) = view.voters.difference(&kept).filter(gone).filter(spare).min_by_key(order) {
         return Some(Action::RemoveVoter(*vote));
     }
     // A failed join leaves a learner behind.
@@ -319,6 +333,31 @@ mod tests {
         assert_eq!(leader.next(2, 0), Some(Action::Propose(rebalance())));
         leader.apply(rebalance());
         assert_eq!(leader.next(2, 999), None);
+    }
+
+    #[test]
+    fn a_failed_member_of_three_loses_its_partitions_and_keeps_its_vote_until_another_joins() {
+        let mut leader = Leader::with_members(3);
+        leader.apply(create());
+        leader.apply(Operation::RemoveNode(RemoveNode::new(id(3), LeaveReason::HealthCheckFailure)));
+        assert_eq!(leader.due(1, 9), [Action::Propose(rebalance())]);
+        leader.apply(rebalance());
+        leader.voters.insert(4);
+        leader.joining.insert(4);
+        assert_eq!(leader.next(1, 0), None, "the join may still fail");
+        leader.apply(add(4));
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(3)));
+    }
+
+    #[test]
+    fn of_two_failed_members_of_four_one_keeps_its_vote() {
+        let mut leader = Leader::with_members(4);
+        for number in [3, 4] {
+            leader.apply(Operation::RemoveNode(RemoveNode::new(id(number), LeaveReason::HealthCheckFailure)));
+        }
+        assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(3)));
+        leader.voters.remove(&3);
+        assert_eq!(leader.next(1, 0), None);
     }
 
     #[test]

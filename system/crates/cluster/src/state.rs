@@ -54,6 +54,9 @@ pub struct Departed {
     pub last_seen: Option<Timestamp>,
     /// Why it left. Only a node removed for failed health checks rejoins automatically.
     pub reason: LeaveReason,
+    /// Its Raft id, if it was removed for failed health checks. It may still be a voter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub raft_id: Option<u64>,
     /// The partitions it held.
     #[serde(with = "partition_bitmap")]
     pub partitions: Vec<PartitionId>,

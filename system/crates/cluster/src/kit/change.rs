@@ -184,7 +184,7 @@ impl ClusterKit {
         self.change(Operation::ReleaseLock { lock, lease }).await.map(drop)
     }
 
-    /// Removes a member.
+    /// Removes a member, or the vote that a member has kept after it failed its health checks.
     ///
     /// # Errors
     ///
@@ -251,6 +251,11 @@ impl ClusterKit {
         let _one_removal = match &operation {
             Operation::RemoveNode(remove) => {
                 let turn = self.0.removing.lock().await;
+                if remove.reason == LeaveReason::RemovedByAdmin
+                    && let Some(vote) = self.kept_vote(&remove.id)
+                {
+                    return self.remove_kept_vote(&remove.id, vote).await;
+                }
                 self.check_removal(&remove.id).await?;
                 Some(turn)
             }
@@ -282,6 +287,23 @@ impl ClusterKit {
         }
         let answer = self.0.raft.write_in(term, bytes.into()).await?;
         Ok(decode(&answer).map_err(|error| ChangeError::Unknown(error.to_string()))??)
+    }
+
+    /// The vote that a former member still has, after it was removed for failed health checks.
+    fn kept_vote(&self, id: &NodeId) -> Option<u64> {
+        let vote = self.read(|state| state.departed().get(id)?.raft_id)?;
+        if self.0.voters().contains(&vote) { Some(vote) } else { None }
+    }
+
+    /// The member list lacks the node already, so only Raft has to change.
+    async fn remove_kept_vote(&self, id: &NodeId, vote: u64) -> Result<CommandOutput, ChangeError> {
+        match self.0.raft.remove_member(vote).await {
+            Ok(()) | Err(MembershipError::NotFound(_)) => Ok(CommandOutput::Done),
+            Err(MembershipError::NotLeader(_)) => Err(ChangeError::NoLeader),
+            Err(MembershipError::InProgress) => Err(ChangeError::Busy),
+            Err(MembershipError::Unknown(reason)) => Err(ChangeError::Unknown(reason)),
+            Err(_) => Err(ChangeError::Majority(id.clone())),
+        }
     }
 
     /// Asks Raft whether it could take the member's vote away. Health probes cannot tell: the last one may be older than

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Departed, MAX_DEPARTED, MemberRecord, RebalanceDue, State};
 use crate::{
-    command::{AddNode, CommandOutput, Refusal, RemoveNode},
+    command::{AddNode, CommandOutput, LeaveReason, Refusal, RemoveNode},
     event::{Event, NodeJoin, NodeLeave, NodeRejoin, RejoinKind, Trigger},
     name::{NodeId, PartitionId},
     placement::MAX_MEMBERS,
@@ -97,12 +97,14 @@ impl State {
             return Err(Refusal::Restarted(id.clone()));
         }
         let node = known.member.node.clone();
+        let has_failed = remove.reason == LeaveReason::HealthCheckFailure;
+        let raft_id = if has_failed { Some(known.member.raft_id) } else { None };
         let last_seen = remove.last_seen.map(|seen| seen.clamp(known.since, self.clock));
         let (partitions_owned, partitions_replica) = self.partitions_of(id);
         let partitions = merged(partitions_owned.clone(), partitions_replica.clone());
         self.members.remove(id);
         self.lost.remove(id);
-        let departed = Departed { at: self.clock, last_seen, reason: remove.reason, partitions };
+        let departed = Departed { at: self.clock, last_seen, reason: remove.reason, raft_id, partitions };
         self.departed.insert(id.clone(), departed);
         if self.departed.len() > MAX_DEPARTED {
             let oldest = self.departed.iter().min_by_key(|(id, gone)| (gone.at, (*id).clone()));
