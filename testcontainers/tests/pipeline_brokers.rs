@@ -18,6 +18,8 @@ mod outages;
 mod oversize;
 #[path = "pipeline_brokers/repeats.rs"]
 mod repeats;
+#[path = "pipeline_brokers/retention.rs"]
+mod retention;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -300,6 +302,7 @@ async fn the_pipeline_keeps_its_guarantees_over_every_durable_queue() {
         ];
         two_processors_share_the_work(&environment).await;
     }
+    retention::kafka_deletes_only_what_is_processed(kafka.address()).await;
     nats.stop(Duration::from_secs(20)).await.unwrap();
     kafka.stop(Duration::from_secs(20)).await.unwrap();
 }

@@ -1,7 +1,9 @@
-//! Several messages with one id, over a composite whose owner would drop all but the first.
+//! Several messages with one id, over NATS, which would drop all but the first. And messages that wait long.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_nats::jetstream::stream;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
@@ -30,11 +32,31 @@ impl Processing for Noting {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS"]
-async fn a_composite_processes_every_message_of_one_id_across_a_restart() {
+async fn every_message_of_one_id_is_processed_across_a_restart() {
     let nats = Broker::start(Server::Nats).await;
+    let js = async_nats::jetstream::new(async_nats::connect(nats.nats_url()).await.unwrap());
+    for queue_type in ["nats", "composite"] {
+        // The stream of an existing deployment, which drops what has waited for a day.
+        let existing = stream::Config {
+            name: queue_type.to_owned(),
+            subjects: vec![format!("{queue_type}.messages")],
+            retention: stream::RetentionPolicy::WorkQueue,
+            max_age: Duration::from_secs(24 * 60 * 60),
+            ..stream::Config::default()
+        };
+        let mut messages = js.create_stream(existing).await.unwrap();
+        send_one_id_across_a_restart(&nats, queue_type).await;
+        assert_eq!(messages.info().await.unwrap().config.max_age, Duration::ZERO);
+        let dead_letters = js.get_stream(format!("{queue_type}-dead")).await.unwrap();
+        assert_eq!(dead_letters.cached_info().state.messages, 2, "{queue_type}");
+    }
+}
+
+async fn send_one_id_across_a_restart(nats: &Broker, queue_type: &str) {
     let config = ProcessorConfig {
         server: ServerConfig::loopback(),
-        queue_type: "composite".to_owned(),
+        queue_type: queue_type.to_owned(),
+        nats_stream: queue_type.to_owned(),
         composite_providers: "nats,memory".to_owned(),
         nats_url: nats.nats_url(),
         // Most messages wait in the broker.

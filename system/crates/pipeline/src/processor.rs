@@ -32,6 +32,7 @@ mod stats;
 mod supervised;
 #[cfg(test)]
 mod tests;
+mod unique_ids;
 
 pub use dead_letters::{DeadLetter, DeadLetterQueue};
 pub use processing::{Prefix, Processing, ProcessingError, ProcessingResult, ResultSink};

@@ -62,6 +62,7 @@ mod tracker;
 mod transaction;
 
 pub use super::secret::Secret;
+pub use admin::{Retention, keep_unprocessed};
 pub use config::{Acks, Compression, GroupType, KafkaConfig, Sasl, SaslMechanism, Tls, Transactions};
 pub use publisher::KafkaPublisher;
 pub use stock::StockKafka;

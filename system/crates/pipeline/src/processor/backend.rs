@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 
 use super::StartError;
-use super::supervised::{Plan, Replace};
+use super::supervised::{Plan, Replace, Upkeep};
 use crate::config::{ConfigError, ProcessorConfig};
 use queuebench_queue::composite::Strategy;
 use queuebench_queue::{CompositeConfig, QueueConfig};
@@ -28,6 +28,7 @@ struct Kind {
     replace: Replace,
     /// Whether the broker drops a message whose id it has seen.
     drops_repeated_ids: bool,
+    upkeep: Option<Upkeep>,
 }
 
 /// Every kind of queue that a processor runs over; `None` where this build lacks its client.
@@ -76,15 +77,16 @@ pub(super) fn plans(config: &ProcessorConfig) -> Result<Plans, StartError> {
     };
     // An ephemeral processor needs no durable dead-letter queue.
     let dead_letters = match dead_letters {
-        Some(queue) if !config.ephemeral => plans_of(config, queue, " dead letters"),
+        Some(queue) if !config.ephemeral => plans_of(config, queue, " dead letters", None),
         _ => Vec::new(),
     };
-    Ok(Plans { messages: plans_of(config, messages, ""), dead_letters, strategy })
+    let messages = plans_of(config, messages, "", Some(&config.kafka_consumer_group));
+    Ok(Plans { messages, dead_letters, strategy })
 }
 
 /// A plan for `queue`, or for each of its children. Brokers come first, because an owner in memory would lose its messages
 /// with its processor.
-fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str) -> Vec<Plan> {
+fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str, group: Option<&str>) -> Vec<Plan> {
     let mut children = match queue {
         QueueConfig::Composite(composite) => composite.children,
         single => vec![single],
@@ -108,6 +110,9 @@ fn plans_of(config: &ProcessorConfig, queue: QueueConfig, suffix: &str) -> Vec<P
             // A trial must see that its queue is lost, and only the first client would remove the queue.
             replace: if config.ephemeral { Replace::Never } else { kind.replace },
             drops_repeated_ids: kind.drops_repeated_ids,
+            group: group.map(str::to_owned),
+            // A trial ends before any message is old, and its queue may be somebody else's.
+            upkeep: if config.ephemeral { None } else { kind.upkeep },
         });
     }
     plans
@@ -158,6 +163,11 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
 /// The destination that traces show for messages from `backend`. A queue without subjects or topics shows its kind.
 pub(super) fn destination(config: &ProcessorConfig, backend: &str) -> String {
     kind(backend).and_then(|kind| kind.destination).map_or_else(|| backend.to_owned(), |name| name(config))
+}
+
+/// Whether the broker of `backend` drops a message whose id it has seen.
+pub(super) fn drops_repeated_ids(backend: &str) -> bool {
+    kind(backend).is_some_and(|kind| kind.drops_repeated_ids)
 }
 
 /// The kind of this name, if this build has it.

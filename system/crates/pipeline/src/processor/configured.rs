@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, join_all};
 use super::backend::{DEAD_IN_FLIGHT, Plans, plans};
 use super::redundant::Redundant;
 use super::supervised::{Plan, Supervised};
+use super::unique_ids::UniqueIds;
 use super::{DeadLetterQueue, Parts, Processing, Processor, StartError, start_with};
 use crate::config::ProcessorConfig;
 use queuebench_queue::composite::Strategy;
@@ -21,12 +22,12 @@ pub(super) async fn start<P: Processing>(
     let Plans { mut messages, dead_letters, strategy } = plans(&config)?;
     if messages.len() > 1 {
         let queue = Redundant::open(messages, strategy).await?;
-        let dead_letters = DeadLetterQueues::open(dead_letters, Some(strategy)).await?;
+        let dead_letters = DeadLetterQueues::open(dead_letters, strategy).await?;
         return start_with(config, Parts { queue, processing, dead_letters, results: None }).await;
     }
     let queue = Supervised::spawn(messages.remove(0));
     queue.opened().await?;
-    let dead_letters = DeadLetterQueues::open(dead_letters, None).await?;
+    let dead_letters = DeadLetterQueues::open(dead_letters, Strategy::FailFast).await?;
     start_with(config, Parts { queue, processing, dead_letters, results: None }).await
 }
 
@@ -34,21 +35,18 @@ pub(super) async fn start<P: Processing>(
 struct DeadLetterQueues {
     producers: Vec<(Supervised, Producer<Supervised>)>,
     strategy: Strategy,
-    is_composite: bool,
+    unique_ids: UniqueIds,
 }
 
 impl DeadLetterQueues {
-    /// `best-effort` does not wait for the queues: a message stays in its own until its dead letter is stored. A single
-    /// queue has no strategy.
+    /// `best-effort` does not wait for the queues: a message stays in its own until its dead letter is stored.
     async fn open(
         plans: Vec<Plan>,
-        strategy: Option<Strategy>,
+        strategy: Strategy,
     ) -> Result<Option<Arc<dyn DeadLetterQueue>>, QueueError> {
         if plans.is_empty() {
             return Ok(None);
         }
-        let is_composite = strategy.is_some();
-        let strategy = strategy.unwrap_or(Strategy::FailFast);
         let mut producers = Vec::new();
         for plan in plans {
             let queue = Supervised::spawn(plan);
@@ -58,7 +56,7 @@ impl DeadLetterQueues {
             let producer = Producer::open(&queue, DEAD_IN_FLIGHT).await?;
             producers.push((queue, producer));
         }
-        Ok(Some(Arc::new(Self { producers, strategy, is_composite })))
+        Ok(Some(Arc::new(Self { producers, strategy, unique_ids: UniqueIds::new() })))
     }
 }
 
@@ -68,9 +66,9 @@ impl DeadLetterQueue for DeadLetterQueues {
             let puts = self.producers.iter().map(|(queue, producer)| async {
                 queue.health().map_err(|error| error.to_string())?;
                 let mut letter = letter.clone();
-                // A composite lets several messages with one id through, and each of them may fail.
-                if self.is_composite && queue.plan().drops_repeated_ids {
-                    letter.id = format!("{}-{}", letter.id, uuid::Uuid::new_v4().simple()).into();
+                // Several messages may have one id, and each of them may fail.
+                if queue.plan().drops_repeated_ids {
+                    self.unique_ids.assign(&mut letter);
                 }
                 producer.put(letter).await
             });

@@ -12,6 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::backend::drops_repeated_ids;
+use super::unique_ids::UniqueIds;
 use crate::breaker::SharedBreaker;
 use crate::stream::pending::Pending;
 use queuebench_queue::message::Message;
@@ -118,6 +120,8 @@ pub(super) struct Enqueuer<P> {
     publisher: P,
     waiting: Arc<PendingMessages>,
     timeout: Duration,
+    /// `Some` if the broker would drop the second of two messages with one id.
+    unique_ids: Option<UniqueIds>,
 }
 
 impl<P: Publisher> Enqueuer<P> {
@@ -129,7 +133,8 @@ impl<P: Publisher> Enqueuer<P> {
         let callbacks = Mutex::new(Pending::new(MAX_WAITING));
         let waiting = Arc::new(PendingMessages { callbacks, breaker });
         let publisher = queue.publisher(Arc::clone(&waiting) as Arc<dyn Completions>).await?;
-        Ok(Self { publisher, waiting, timeout })
+        let unique_ids = if drops_repeated_ids(queue.backend()) { Some(UniqueIds::new()) } else { None };
+        Ok(Self { publisher, waiting, timeout, unique_ids })
     }
 
     /// Publishes one message and waits for its outcome.
@@ -142,7 +147,7 @@ impl<P: Publisher> Enqueuer<P> {
         let Some(token) = self.register(callback) else {
             return receiver.await.unwrap_or(Err(EnqueueError::Full));
         };
-        match tokio::time::timeout(self.timeout, self.publisher.publish(message, token)).await {
+        match tokio::time::timeout(self.timeout, self.publisher.publish(self.with_own_id(message), token)).await {
             Ok(Ok(Submitted::Acknowledged)) => self.waiting.settle(token, Ok(())),
             Ok(Ok(Submitted::Pending)) => {}
             Ok(Err(error)) => self.waiting.settle(token, Err(error.into())),
@@ -154,7 +159,7 @@ impl<P: Publisher> Enqueuer<P> {
     /// Publishes messages in order. Returns once the queue's client has accepted or refused all of them.
     pub(super) async fn enqueue_all(&self, messages: impl Iterator<Item = (Message, Callback)>) {
         let mut batch: VecDeque<(Message, Token)> =
-            messages.filter_map(|(message, callback)| Some((message, self.register(callback)?))).collect();
+            messages.filter_map(|(message, callback)| Some((self.with_own_id(message), self.register(callback)?))).collect();
         let publishing = async {
             while !batch.is_empty() {
                 if let Err(error) = self.publisher.publish_batch(&mut batch).await
@@ -182,6 +187,13 @@ impl<P: Publisher> Enqueuer<P> {
     /// Whether no message waits for its outcome.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.callbacks.lock().len() == 0
+    }
+
+    fn with_own_id(&self, mut message: Message) -> Message {
+        if let Some(unique_ids) = &self.unique_ids {
+            unique_ids.assign(&mut message);
+        }
+        message
     }
 
     fn register(&self, callback: Callback) -> Option<Token> {

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use queuebench_queue::Delivery;
 use queuebench_queue::composite::Mark;
-use queuebench_queue::message::{Message, MessageId};
+use queuebench_queue::message::Message;
 
 /// The header with the time of publishing, in Unix milliseconds.
 const SENT: &[u8] = b"x-sent-ms";
@@ -52,19 +52,9 @@ pub(super) fn make_id_unique(copy: &mut Message, mark: &Mark) {
     copy.id = format!("{}-{mark}-{role}", copy.id).into();
 }
 
-/// Turns a copy back into the message that was enqueued. If it becomes a dead letter and is sent again, it then does not
-/// pass for a standby copy.
+/// Takes a copy's headers away. If it becomes a dead letter and is sent again, it then does not pass for a standby copy.
 pub(super) fn restore(copy: &mut Message) {
-    if header(copy, SENT).is_none() {
-        return;
-    }
     copy.headers.retain(|(name, _)| name != SENT && name != OWNER);
-    // The key is the client's id, if the client gave one.
-    if !copy.key.is_empty()
-        && let Ok(id) = MessageId::from_utf8(copy.key.clone())
-    {
-        copy.id = id;
-    }
 }
 
 fn header<'m>(message: &'m Message, name: &[u8]) -> Option<&'m [u8]> {

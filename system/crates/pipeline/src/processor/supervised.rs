@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -40,7 +41,14 @@ pub(super) struct Plan {
     pub(super) replace: Replace,
     /// Whether the broker drops a message whose id it has seen.
     pub(super) drops_repeated_ids: bool,
+    /// The group that processes the messages. Dead letters have none.
+    #[cfg_attr(not(feature = "kafka"), expect(dead_code, reason = "only the upkeep of a topic reads it"))]
+    pub(super) group: Option<String>,
+    pub(super) upkeep: Option<Upkeep>,
 }
+
+/// Work that a kind of queue needs while it is up. It begins again after each outage.
+pub(super) type Upkeep = fn(&Plan) -> BoxFuture<'_, ()>;
 
 /// When an open client is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -305,6 +313,8 @@ mod tests {
             patience: Duration::from_secs(1),
             replace: Replace::WhileFailing,
             drops_repeated_ids: false,
+            group: None,
+            upkeep: None,
         });
         queue.opened().await.unwrap();
         let first = queue.shared.client().unwrap();

@@ -29,11 +29,13 @@ mod examine;
 mod offsets;
 mod pinned;
 mod requests;
+mod retention;
 mod service;
 mod share_groups;
 
 pub(super) use requests::max_message_bytes;
 use requests::{describe, request};
+pub use retention::{Retention, keep_unprocessed};
 
 /// The polling interval while waiting for the cluster.
 const STEP: Duration = Duration::from_millis(20);

@@ -19,7 +19,7 @@ pub(super) fn target_stream(config: &NatsConfig, wanted: &Config, found: &Config
     if config.max_bytes.is_none() {
         target.max_bytes = found.max_bytes;
     }
-    if config.max_age_ms.is_none() {
+    if config.max_age_ms.is_none() && !config.removes_max_age {
         target.max_age = found.max_age;
     }
     if config.duplicate_window_ms == defaults.duplicate_window_ms {

@@ -28,6 +28,9 @@ pub struct NatsConfig {
     /// Update an existing stream or consumer whose settings differ, if the server allows it, instead of refusing it.
     /// Only settings that differ from the defaults here, or that would lose messages, are changed.
     pub amend: bool,
+    /// With `amend` and without `max_age_ms`, an existing stream loses its age limit. Only code can ask for this.
+    #[serde(skip)]
+    pub removes_max_age: bool,
     /// Where the server keeps the stream.
     pub storage: NatsStorage,
     /// When the server deletes a message.
@@ -118,6 +121,7 @@ impl Default for NatsConfig {
             subject: "queuebench.messages".to_owned(),
             stream_takes: None,
             amend: false,
+            removes_max_age: false,
             storage: NatsStorage::File,
             retention: NatsRetention::Limits,
             max_messages: None,

@@ -1,9 +1,11 @@
 //! The processor's topics on Kafka.
 
-use queuebench_queue::QueueConfig;
-use queuebench_queue::kafka::{Compression, KafkaConfig, Sasl, SaslMechanism, Secret, Tls, token};
+use std::time::Duration;
 
-use super::{Kind, Queues, Replace};
+use queuebench_queue::QueueConfig;
+use queuebench_queue::kafka::{Compression, KafkaConfig, Retention, Sasl, SaslMechanism, Secret, Tls, keep_unprocessed, token};
+
+use super::{Kind, Plan, Queues, Replace};
 use crate::config::{ConfigError, KafkaAccess, ProcessorConfig};
 
 pub(super) const KIND: Kind = Kind {
@@ -11,7 +13,39 @@ pub(super) const KIND: Kind = Kind {
     destination: Some(|config| config.kafka_topic.clone()),
     replace: Replace::WhileFailing,
     drops_repeated_ids: false,
+    upkeep: Some(|plan| Box::pin(keep_messages(plan))),
 };
+
+/// As often as a broker looks for old messages by default.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Keeps the broker from deleting messages that wait. Logs it once if that cannot be done.
+async fn keep_messages(plan: &Plan) {
+    let QueueConfig::Kafka(config) = &plan.config else { return };
+    let topic = &config.topic;
+    let mut last = Ok(Retention::UntilProcessed);
+    loop {
+        let retention = keep_unprocessed(KafkaConfig::clone(config), plan.group.clone()).await;
+        match &retention {
+            _ if retention == last => {}
+            Ok(Retention::UntilProcessed) => tracing::info!(topic, "the topic keeps messages until they are processed"),
+            Ok(Retention::Limited { setting, value }) => tracing::warn!(
+                topic,
+                setting,
+                value,
+                "Kafka deletes unprocessed messages at this limit; remove it to keep every accepted message"
+            ),
+            Err(error) => tracing::warn!(
+                topic,
+                %error,
+                "cannot manage the topic's retention, so Kafka may delete unprocessed messages or keep processed \
+                 ones; the processor needs the rights Delete and AlterConfigs on the topic"
+            ),
+        }
+        last = retention;
+        tokio::time::sleep(RETENTION_INTERVAL).await;
+    }
+}
 
 fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let (login, encryption) = config.kafka_access.wanted()?;

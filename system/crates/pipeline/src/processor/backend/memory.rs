@@ -6,7 +6,7 @@ use super::{Kind, Queues, Replace};
 use crate::config::{ConfigError, ProcessorConfig};
 
 pub(super) const KIND: Kind =
-    Kind { queues, destination: None, replace: Replace::Never, drops_repeated_ids: false };
+    Kind { queues, destination: None, replace: Replace::Never, drops_repeated_ids: false, upkeep: None };
 
 fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
     let capacity = usize::try_from(config.queue_size).unwrap_or(usize::MAX);

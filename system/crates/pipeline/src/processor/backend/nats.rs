@@ -11,6 +11,7 @@ pub(super) const KIND: Kind = Kind {
     destination: Some(|config| subject(&config.nats_stream)),
     replace: Replace::WhileFailing,
     drops_repeated_ids: true,
+    upkeep: None,
 };
 
 /// The stream name of existing deployments. It has special subject and dead-letter names.
@@ -37,7 +38,8 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
         consumer: Some("messages-consumer".to_owned()),
         retention: NatsRetention::WorkQueue,
         max_messages: Some(1_000_000),
-        max_age_ms: Some(24 * 60 * 60 * 1_000),
+        // An accepted message waits for as long as it takes. Existing streams have a limit of a day.
+        removes_max_age: true,
         // A message that was reported as not enqueued must not reach the queue later.
         retry_for_ms: config.publish_timeout_ms,
         ..NatsConfig::default()
@@ -52,7 +54,7 @@ fn queues(config: &ProcessorConfig) -> Result<Queues, ConfigError> {
         stream_takes: None,
         consumer: None,
         retention: NatsRetention::Limits,
-        max_age_ms: None,
+        removes_max_age: false,
         ..messages.clone()
     };
     Ok(Queues {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Shared;
 use crate::processor::dead_letters::DeadLetter;
 use crate::processor::processing::{Processing, ProcessingError, ProcessingResult};
-use crate::processor::standby;
+use crate::processor::{standby, unique_ids};
 use crate::span::TraceSpan;
 use crate::wire::{DataMessage, unix_seconds};
 use queuebench_queue::message::Message;
@@ -40,6 +40,7 @@ pub(super) async fn handle<Q: Queue, P: Processing, D: Delivery>(
 ) {
     let mut message = delivery.take_message();
     standby::restore(&mut message);
+    unique_ids::restore(&mut message);
     // A message that crashes the process must not be redelivered forever. But brokers count deliveries, not attempts: a
     // message that waited too long for a worker, or during a shutdown, was delivered and never tried.
     let before = delivery.attempt().unwrap_or(1).saturating_sub(1);

@@ -1,5 +1,6 @@
 //! Opens a queue, probes it, and replaces its client. Logs the beginning and the end of each outage once.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,7 +21,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut client = open_at_last(&shared).await;
     install(&shared, &client);
     loop {
-        let failure = until_down(&shared, &client).await;
+        let failure = tokio::select! {
+            failure = until_down(&shared, &client) => failure,
+            never = keep_up(&shared) => match never {},
+        };
         let is_gone = matches!(failure, DepthError::Gone { .. });
         client.is_broken.fetch_or(is_gone, Ordering::Relaxed);
         report(&shared, Err(failure));
@@ -31,6 +35,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
             tracing::debug!(%error, "the replaced client left messages to be delivered again");
         }
     }
+}
+
+async fn keep_up(shared: &Shared) -> Infallible {
+    if let Some(upkeep) = shared.plan.upkeep {
+        upkeep(&shared.plan).await;
+    }
+    std::future::pending().await
 }
 
 async fn open(shared: &Shared) -> Result<Arc<Client>, QueueError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource, ResourceSpecifier};
+use rdkafka::admin::{AdminClient, AdminOptions, ConfigEntry, ResourceSpecifier};
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, KafkaResult};
 
@@ -37,20 +37,27 @@ pub(super) fn describe(
     until: Instant,
     what: ResourceSpecifier<'_>,
 ) -> Result<BTreeMap<String, String>, QueueError> {
-    let resources =
-        request(config, until, async |client, options| client.describe_configs([&what], &options).await)
-            .map_err(|error| failed("asking for settings", &error))?;
-    let resource: ConfigResource = match resources.into_iter().next() {
-        Some(Ok(resource)) => resource,
-        Some(Err(error)) => return Err(failed("asking for settings", &error)),
-        None => return Err(failed("asking for settings", &"no answer")),
-    };
-    Ok(resource
-        .entries
+    Ok(entries(config, until, what)?
         .into_iter()
         .filter(|entry| !entry.is_sensitive)
         .filter_map(|entry| Some((entry.name, entry.value?)))
         .collect())
+}
+
+/// The settings of a topic or a broker, each with its source.
+pub(super) fn entries(
+    config: &KafkaConfig,
+    until: Instant,
+    what: ResourceSpecifier<'_>,
+) -> Result<Vec<ConfigEntry>, QueueError> {
+    let resources =
+        request(config, until, async |client, options| client.describe_configs([&what], &options).await)
+            .map_err(|error| failed("asking for settings", &error))?;
+    match resources.into_iter().next() {
+        Some(Ok(resource)) => Ok(resource.entries),
+        Some(Err(error)) => Err(failed("asking for settings", &error)),
+        None => Err(failed("asking for settings", &"no answer")),
+    }
 }
 
 /// The topic's `max.message.bytes`; `None` if the brokers name none.
