@@ -3,7 +3,15 @@
 //! It exits with 0 on SIGINT or SIGTERM, and with 1 if it cannot start or its disk fails. A second signal ends it at
 //! once.
 
-use std::{error::Error, net::{IpAddr, SocketAddr}, num::NonZeroUsize, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroUsize,
+    path::PathBuf,
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
@@ -308,7 +316,11 @@ mod tests {
         ] {
             let line = format!("clusternode --node-id n {flags}");
             let settings = Args::parse_from(line.split_whitespace()).options().unwrap().check().unwrap();
-            assert_eq!((settings.http_listen.as_str(), settings.raft_listen.as_str()), (http, raft), "{flags}");
+            assert_eq!(
+                (settings.http_listen.as_str(), settings.raft_listen.as_str()),
+                (http, raft),
+                "{flags}"
+            );
         }
     }
 

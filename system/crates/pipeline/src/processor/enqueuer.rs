@@ -147,7 +147,9 @@ impl<P: Publisher> Enqueuer<P> {
         let Some(token) = self.register(callback) else {
             return receiver.await.unwrap_or(Err(EnqueueError::Full));
         };
-        match tokio::time::timeout(self.timeout, self.publisher.publish(self.with_own_id(message), token)).await {
+        match tokio::time::timeout(self.timeout, self.publisher.publish(self.with_own_id(message), token))
+            .await
+        {
             Ok(Ok(Submitted::Acknowledged)) => self.waiting.settle(token, Ok(())),
             Ok(Ok(Submitted::Pending)) => {}
             Ok(Err(error)) => self.waiting.settle(token, Err(error.into())),
@@ -158,8 +160,9 @@ impl<P: Publisher> Enqueuer<P> {
 
     /// Publishes messages in order. Returns once the queue's client has accepted or refused all of them.
     pub(super) async fn enqueue_all(&self, messages: impl Iterator<Item = (Message, Callback)>) {
-        let mut batch: VecDeque<(Message, Token)> =
-            messages.filter_map(|(message, callback)| Some((self.with_own_id(message), self.register(callback)?))).collect();
+        let mut batch: VecDeque<(Message, Token)> = messages
+            .filter_map(|(message, callback)| Some((self.with_own_id(message), self.register(callback)?)))
+            .collect();
         let publishing = async {
             while !batch.is_empty() {
                 if let Err(error) = self.publisher.publish_batch(&mut batch).await

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use queuebench_queue::QueueConfig;
-use queuebench_queue::kafka::{Compression, KafkaConfig, Retention, Sasl, SaslMechanism, Secret, Tls, keep_unprocessed, token};
+use queuebench_queue::kafka::{
+    Compression, KafkaConfig, Retention, Sasl, SaslMechanism, Secret, Tls, keep_unprocessed, token,
+};
 
 use super::{Kind, Plan, Queues, Replace};
 use crate::config::{ConfigError, KafkaAccess, ProcessorConfig};
@@ -28,7 +30,9 @@ async fn keep_messages(plan: &Plan) {
         let retention = keep_unprocessed(KafkaConfig::clone(config), plan.group.clone()).await;
         match &retention {
             _ if retention == last => {}
-            Ok(Retention::UntilProcessed) => tracing::info!(topic, "the topic keeps messages until they are processed"),
+            Ok(Retention::UntilProcessed) => {
+                tracing::info!(topic, "the topic keeps messages until they are processed")
+            }
             Ok(Retention::Limited { setting, value }) => tracing::warn!(
                 topic,
                 setting,
