@@ -119,7 +119,10 @@ impl Findings {
         readers.retain(|reader| !reader.starts_with(RUN_PREFIX));
         match oldest {
             Some(_) if is_consumed => self.obstacles.push(format!(
-                "{what} has messages that this run did not send and would remove: name an empty one, or none"
+                "{what} has messages that this run did not send and would remove: name a new one, or none"
+            )),
+            None if is_consumed => self.hazards.push(format!(
+                "{what} was there before the run, which would remove the messages that others add to it: name a new one, or none"
             )),
             Some(message) if !is_ours(&message) => {
                 self.hazards

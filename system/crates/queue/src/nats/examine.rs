@@ -114,6 +114,13 @@ async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
             }
             None => None,
         };
+        if config.amend {
+            findings.hazards.push(format!(
+                "`amend` would change the stream `{}`, which the run did not create, and other limits can remove its messages: \
+                 leave it out, and give the settings that the stream has",
+                config.stream
+            ));
+        }
         findings.existing = Some(Existing {
             what: format!("the stream `{}`", config.stream),
             oldest,

@@ -166,7 +166,7 @@ async fn table(
         Kind::Table => {
             ("current_schema()", "name another with `?options=-csearch_path%3DNAME` in the address")
         }
-        Kind::Pgmq => ("'pgmq'", "name an empty queue with `table`"),
+        Kind::Pgmq => ("'pgmq'", "ask for the right to create a queue"),
     };
     let query = format!(
         "SELECT {}, current_user, current_database(), {schema}, has_schema_privilege({schema}, 'CREATE'), \

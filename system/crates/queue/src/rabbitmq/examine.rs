@@ -124,12 +124,20 @@ async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
         findings.queues(exchanges.iter().filter_map(|exchange| exchange["name"].as_str()));
     }
     if exists {
-        let readers = match list(format!("exchanges/{vhost}/{exchange}/bindings/source")).await? {
+        let readers: Vec<String> = match list(format!("exchanges/{vhost}/{exchange}/bindings/source")).await? {
             Some(bindings) => {
                 bindings.iter().filter_map(|it| it["destination"].as_str()).map(str::to_owned).collect()
             }
             None => vec!["any queue that is bound to it".to_owned()],
         };
+        // With other readers, the load is a hazard anyway.
+        if readers.iter().all(|reader| reader.starts_with(&format!("{}.{RUN_PREFIX}", config.exchange))) {
+            findings.hazards.push(format!(
+                "the exchange `{}` was there before the run, whose queue would take the messages of others that go to an \
+                 alternate exchange or back to their publisher: name a new one, or none",
+                config.exchange
+            ));
+        }
         findings.existing = Some(Existing {
             what: format!("the exchange `{}`", config.exchange),
             readers,

@@ -46,9 +46,18 @@ impl Guest for Redis {
         Box::pin(async move { Control::open(Arc::new(config.clone())).await?.remove().await })
     }
 
-    /// As it ships, Redis promises nothing. So a given server is taken as it is, unless a class is asked for.
     fn defaults(_: &Value, choices: Choices<'_>) -> Vec<(&'static str, Value)> {
-        Vec::from_iter(choices.is_given.then(|| ("durability", json!(Durability::Volatile))))
+        let mut defaults = Vec::new();
+        if !choices.is_given {
+            return defaults;
+        }
+        // As it ships, Redis promises nothing. So a given server is taken as it is, unless a class is asked for.
+        defaults.push(("durability", json!(Durability::Volatile)));
+        // Others know a name that the user chose, and may add to that stream or read it later.
+        if choices.named.contains(&"stream") {
+            defaults.push(("trim", json!(false)));
+        }
+        defaults
     }
 }
 
