@@ -78,7 +78,7 @@ pub(crate) async fn admit(
         admission.judge_store(&findings, request);
     }
     if let Ok(ClientSettings::Service { config, queue }) = ClientSettings::from_json(config) {
-        admission.examine_service(&config, &queue, request).await;
+        admission.examine_service(&config, &queue, request, profile).await;
     }
     if let Some(queue) = queue_of(config) {
         admission.examine_queue(&queue, request, profile, is_given).await;
@@ -160,6 +160,7 @@ impl Admission {
         config: &ServiceConfig,
         queue: &QueueConfig,
         request: &SubjectRequest,
+        profile: &Profile,
     ) {
         let observed = Observed {
             group: config.group.as_deref(),
@@ -168,7 +169,13 @@ impl Admission {
             dead_letters: config.dead_letters(),
         };
         match in_time(service::examine(queue, observed)).await {
-            Ok(findings) => self.judge(&findings, request),
+            Ok(mut findings) => {
+                // Each trial asks again, and reports an error that lasts.
+                if let Ok(hazards) = in_time(config.displacements(queue, profile)).await {
+                    findings.hazards.extend(hazards);
+                }
+                self.judge(&findings, request);
+            }
             Err(reason) => self.refusal = Some(reason),
         }
         if self.refusal.is_some() {

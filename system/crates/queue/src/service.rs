@@ -15,9 +15,12 @@ use crate::guest::Findings;
 use crate::message::Message;
 use crate::{Client, QueueConfig, QueueError, SingleQueue};
 
+mod load;
 mod names;
 mod published;
 
+pub(crate) use load::DropLimit;
+pub use load::{Load, LoadKeys};
 pub use names::Detour;
 pub(crate) use names::{did_you_mean, usual_detours};
 pub use published::Published;
@@ -320,6 +323,11 @@ pub(crate) trait Broker: Client {
         Box::pin(async { Ok(Findings::for_backend(Self::NAME)) })
     }
 
+    /// The ways in which the load can push messages of others out of its destination, as far as the broker shows its limits.
+    fn displacements<'a>(_: &'a Self::Config, _: &'a Load) -> Opening<'a, Vec<String>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// A queue that only publishes.
     fn attach<'a>(_: &'a Self::Config, _to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async { Err(unsupported(Self::NAME)) })
@@ -353,6 +361,14 @@ macro_rules! brokers {
         pub fn examine<'a>(queue: &'a QueueConfig, observed: Observed<'a>) -> BoxFuture<'a, Result<Findings, QueueError>> {
             match queue {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::examine_service(config, observed),)+
+                _ => Box::pin(async { Err(unsupported(queue.backend())) }),
+            }
+        }
+
+        /// Asks the broker how the load can push messages of others out of its destination. Each text is a clause for the user.
+        pub fn displacements<'a>(queue: &'a QueueConfig, load: &'a Load) -> BoxFuture<'a, Result<Vec<String>, QueueError>> {
+            match queue {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::displacements(config, load),)+
                 _ => Box::pin(async { Err(unsupported(queue.backend())) }),
             }
         }

@@ -10,9 +10,10 @@ use super::connect::failed;
 use super::examine::OLDEST;
 use super::{BACKEND, Inner, Nats, NatsConfig};
 use crate::guest::Findings;
-use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Terms};
+use crate::service::{Broker, Destination, Group, Load, Observed, Opening, Results, Terms};
 
 mod consumer;
+mod displacement;
 mod given_up;
 mod link;
 mod results;
@@ -68,6 +69,10 @@ impl Broker for Nats {
             }
             Ok(findings)
         })
+    }
+
+    fn displacements<'a>(config: &'a NatsConfig, load: &'a Load) -> Opening<'a, Vec<String>> {
+        Box::pin(displacement::find(config, load))
     }
 
     fn attach<'a>(config: &'a NatsConfig, to: &'a Destination) -> Opening<'a, Self> {

@@ -124,7 +124,8 @@ async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
         findings.queues(exchanges.iter().filter_map(|exchange| exchange["name"].as_str()));
     }
     if exists {
-        let readers: Vec<String> = match list(format!("exchanges/{vhost}/{exchange}/bindings/source")).await? {
+        let readers: Vec<String> = match list(format!("exchanges/{vhost}/{exchange}/bindings/source")).await?
+        {
             Some(bindings) => {
                 bindings.iter().filter_map(|it| it["destination"].as_str()).map(str::to_owned).collect()
             }

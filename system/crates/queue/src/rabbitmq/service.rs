@@ -1,22 +1,24 @@
 //! A service behind RabbitMQ: its exchange or queue, the depth of its queue, and the exchange of its results.
 //!
-//! A temporary queue of ours gets a copy of each result. If the run is killed, the server deletes it with our connection.
+//! A temporary queue of ours gets a copy of each result. `binding` decides whether it may, and `tap` sets it up.
 
 use super::connection::Connection;
 use super::publisher::Target;
 use super::{BACKEND, Rabbitmq, RabbitmqConfig};
 use crate::QueueError;
 use crate::guest::Findings;
-use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Role, Terms};
+use crate::service::{Broker, Destination, Group, Load, Observed, Opening, Results, Role, Terms};
 
 mod binding;
 mod copies;
 mod dead_letters;
 mod depth;
+mod displacement;
 mod tail;
+mod tap;
 mod topology;
 
-/// The name of our temporary queue begins with this.
+/// The names of our temporary queues and exchanges begin with this.
 const OWN_QUEUE: &str = "qb-results-";
 
 impl Broker for Rabbitmq {
@@ -71,11 +73,15 @@ impl Broker for Rabbitmq {
                 binding::judge(name, &exchange, observed.results_key, &mut findings);
             }
             if let Some(name) = observed.dead_letters {
-                findings.obstacles.extend(dead_letters::obstacle(config, &mut connection, name).await?);
+                dead_letters::judge(config, &mut connection, name, &mut findings).await?;
             }
             connection.close().await;
             Ok(findings)
         })
+    }
+
+    fn displacements<'a>(config: &'a RabbitmqConfig, load: &'a Load) -> Opening<'a, Vec<String>> {
+        Box::pin(displacement::find(config, load))
     }
 
     fn watch<'a>(

@@ -9,7 +9,7 @@ use queuebench_queue::message::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::files::{Drafts, FileError};
-use super::{Draft, Values, first_id, is_credential};
+use super::{Draft, Values, first_id, is_credential, uuid_of};
 use crate::profile::validate::MAX_PAYLOAD_BYTES;
 use crate::units::Size;
 
@@ -25,6 +25,7 @@ pub struct MessageOutline {
     first: Draft,
     has_keys: bool,
     has_ids: bool,
+    has_unique_keys: bool,
     /// Each header of the file, with the number of the first message that repeats one of its values.
     headers: IndexMap<Bytes, usize>,
 }
@@ -44,6 +45,7 @@ impl MessageOutline {
         let mut longest = 0;
         let mut has_keys = common.key.is_some();
         let mut all_have_ids = true;
+        let mut has_unique_keys = true;
         let mut headers: IndexMap<Bytes, Repetition> = IndexMap::new();
         for number in 0..drafts.len() {
             let draft = drafts.get(number);
@@ -53,6 +55,7 @@ impl MessageOutline {
             if let Some(placeholder) = draft.unfilled_field(&common) {
                 return Err(FileError::Field { number: number + 1, placeholder });
             }
+            has_unique_keys = has_unique_keys && key_has_id(&draft, &common);
             // Finds the first message that repeats a value of each header, for destinations that drop repeated ids.
             for (name, value) in draft.headers.iter().filter(|(_, value)| value.has_own_text()) {
                 // At the latest, this message repeats itself when the file begins again.
@@ -75,6 +78,7 @@ impl MessageOutline {
             first: drafts.get(0).detached(),
             has_keys,
             has_ids: all_have_ids || common.has_id(),
+            has_unique_keys,
             headers: headers.iter().map(|(name, seen)| (Bytes::copy_from_slice(name), seen.at)).collect(),
             common,
         })
@@ -87,6 +91,18 @@ impl MessageOutline {
 
     pub(crate) fn has_keys(&self) -> bool {
         self.has_keys
+    }
+
+    /// Whether the key of every message has its `{{id}}` or `{{uuid}}`.
+    pub(crate) fn has_unique_keys(&self) -> bool {
+        self.has_unique_keys
+    }
+
+    /// The size of the longest body, with the key and the headers of the first message.
+    pub(crate) fn longest_message(&self) -> u64 {
+        let example = self.example();
+        let headers: usize = example.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        self.longest.0.max(example.payload.len() as u64) + (example.key.len() + headers) as u64
     }
 
     /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
@@ -118,4 +134,16 @@ impl MessageOutline {
         let (spelt, at) = named.min_by_key(|(_, at)| *at)?;
         Some((String::from_utf8_lossy(spelt).into_owned(), at))
     }
+}
+
+/// Whether the message's key has its id, be it from a field of the body.
+fn key_has_id(draft: &Draft, common: &Draft) -> bool {
+    let Some(key) = common.key.as_ref().or(draft.key.as_ref()) else { return false };
+    if !key.has_field() {
+        return key.has_id();
+    }
+    let id = first_id(1);
+    let message = draft.fill(common, &mut Values::new(id));
+    let key = String::from_utf8_lossy(&message.key);
+    key.contains(&id.to_string()) || key.contains(&uuid_of(id).to_string())
 }

@@ -18,8 +18,9 @@ use crate::QueueError;
 use crate::kafka::native::{TopicPartition, group_offsets};
 use crate::kafka::stats::ClientStatus;
 use crate::kafka::{Kafka, KafkaConfig, blocking};
-use crate::service::{Broker, Destination, Group, Opening, Results, Role, Terms};
+use crate::service::{Broker, Destination, Group, Load, Opening, Results, Role, Terms};
 
+mod displacement;
 mod group;
 mod markers;
 mod members;
@@ -41,6 +42,12 @@ type Offsets = BTreeMap<TopicPartition, u64>;
 impl Broker for Kafka {
     const TERMS: Option<Terms> =
         Some(Terms { has_keys: true, commits: true, ..Terms::for_destination("topic") });
+
+    fn displacements<'a>(config: &'a KafkaConfig, load: &'a Load) -> Opening<'a, Vec<String>> {
+        let config = KafkaConfig { topic: load.to.clone(), ..config.clone() };
+        let load = load.clone();
+        Box::pin(async move { blocking::run("limits", move || displacement::find(config, &load)).await? })
+    }
 
     fn attach<'a>(config: &'a KafkaConfig, to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(Self::open_by(of_topic(config, to), |config, status| {

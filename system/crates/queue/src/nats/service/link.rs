@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::streams::Stream;
+use super::streams::{Progress, Stream};
 use crate::address::Address;
 use crate::nats::NatsConfig;
 use crate::nats::config::is_name;
@@ -40,6 +40,11 @@ struct Page<T> {
     #[serde(default)]
     total: usize,
     streams: Option<Vec<T>>,
+}
+
+#[derive(Deserialize)]
+struct ConsumerPage {
+    consumers: Option<Vec<Progress>>,
 }
 
 impl Trouble {
@@ -174,6 +179,12 @@ impl Link {
         let page: Option<Value> =
             self.ask(&format!("CONSUMER.NAMES.{stream}"), &json!({})).await.ok().flatten();
         page.and_then(|mut page| Vec::deserialize(page["consumers"].take()).ok()).unwrap_or_default()
+    }
+
+    /// The first page of a stream's consumers; `None` if we may not ask.
+    pub(super) async fn consumers(&mut self, stream: &str) -> Result<Option<Vec<Progress>>, QueueError> {
+        let page: Option<ConsumerPage> = self.ask(&format!("CONSUMER.LIST.{stream}"), &json!({})).await?;
+        Ok(page.map(|page| page.consumers.unwrap_or_default()))
     }
 
     /// How many messages with this subject a stream holds; `None` if we may not ask.

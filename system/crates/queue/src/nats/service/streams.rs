@@ -24,6 +24,7 @@ pub(super) struct Settings {
     pub(super) discard: String,
     pub(super) discard_new_per_subject: bool,
     pub(super) max_msgs: i64,
+    pub(super) max_msgs_per_subject: i64,
     pub(super) max_bytes: i64,
     pub(super) max_msg_size: i64,
     pub(super) sealed: bool,
@@ -39,6 +40,22 @@ pub(super) struct State {
     pub(super) messages: u64,
     pub(super) bytes: u64,
     pub(super) last_seq: u64,
+}
+
+/// How far a consumer has come in its stream.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Progress {
+    pub(super) num_pending: u64,
+    pub(super) num_ack_pending: u64,
+    /// It has acknowledged all of its messages up to here.
+    pub(super) ack_floor: Position,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Position {
+    pub(super) stream_seq: u64,
 }
 
 #[derive(Debug, Deserialize)]

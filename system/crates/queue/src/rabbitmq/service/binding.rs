@@ -1,15 +1,19 @@
 //! Decides whether our queue may be bound to the exchange of the results, and whether it would get them.
 //!
 //! A binding only adds copies, with one exception. A message that fits no other binding is routable through ours. So it no
-//! longer goes to the alternate exchange, or back to a publisher that set `mandatory`.
+//! longer goes to the alternate exchange, or back to a publisher that set `mandatory`, and it is lost.
+//!
+//! Only another binding that takes all our messages rules that out, and only the management API shows bindings. AMQP shows an
+//! alternate exchange in an argument, but not one in a policy, and nothing shows whether a publisher sets `mandatory`.
 
 use super::topology::Exchange;
 use crate::guest::Findings;
-use crate::service::{ALL_KEYS, matches};
+use crate::service::ALL_KEYS;
 
 /// These types give each message to only one of their queues.
 const SHARING: [&str; 4] = ["x-consistent-hash", "x-local-random", "x-modulus-hash", "x-random"];
 const KEYS_SHOWN_MAX: usize = 5;
+pub(super) const SHOW_BINDINGS: &str = "add `?management=http://HOST:15672` to the address, with a user who may see the exchange's bindings there";
 
 /// Whether the key `#` gets every message from this type of exchange. A binding without arguments fits all headers.
 pub(super) fn needs_no_key(kind: &str) -> bool {
@@ -37,63 +41,40 @@ pub(super) fn judge(name: &str, exchange: &Exchange, key: Option<&str>, findings
         return;
     }
 
-    let key = key.unwrap_or(ALL_KEYS);
-    let is_covered = is_covered(exchange, key);
-    if is_covered == Some(true) {
-        return;
-    }
-    if exchange.is_auto_delete && exchange.keys.as_ref().is_some_and(Vec::is_empty) {
-        findings.hazards.push(format!(
-            "the exchange `{name}` is auto-delete and has no binding, so the broker would delete it with the run's binding: bind \
-             a queue to it first"
-        ));
-    }
-    if let Some(alternate) = &exchange.alternate {
-        let loss = format!(
-            "would keep messages of others from its alternate exchange `{alternate}`, and they would be lost"
-        );
-        match kind {
-            Some("topic") if key == ALL_KEYS => findings.hazards.push(format!(
-                "binding `{key}` to the exchange `{name}` {loss}: give --results-key with the routing key of the results{}",
-                bound_keys(exchange)
-            )),
-            _ if kind == Some("headers") || is_covered == Some(false) => findings.hazards.push(format!(
-                "binding `{key}` to the exchange `{name}` {loss}: give --results an exchange without an alternate, \
-                 like `{alternate}` if the results end there"
-            )),
-            _ => {}
+    let Some(diversion) = diversion(name, exchange, key.unwrap_or(ALL_KEYS)) else { return };
+    let advice = match &exchange.bindings {
+        None => SHOW_BINDINGS.to_owned(),
+        Some(bindings) if !bindings.is_empty() && matches!(kind, Some("topic" | "direct")) => {
+            format!("give --results-key a key that a queue is bound with{}", bound_keys(exchange))
         }
-    }
-    let mut caution = format!(
-        "the run binds a temporary queue to the exchange `{name}` with the key `{key}`. A message that only this binding \
-         fits then goes neither to an alternate exchange nor back to its publisher"
-    );
-    if exchange.is_auto_delete && exchange.keys.is_none() {
-        caution.push_str(". The exchange is auto-delete, and goes with this binding if it has no other");
-    }
-    if findings.hazards.is_empty() {
-        findings.cautions.push(caution);
-    }
+        Some(_) => "give --results the exchange from which a queue takes all results".to_owned(),
+    };
+    findings.hazards.push(format!("{diversion}: {advice}"));
 }
 
-/// Whether other bindings take the messages that ours would; `None` if the server does not show that.
-fn is_covered(exchange: &Exchange, key: &str) -> Option<bool> {
-    let keys = exchange.keys.as_ref()?;
-    let is_taken = |fits: &dyn Fn(&str) -> bool| keys.iter().any(|bound| fits(bound));
-    match exchange.kind.as_deref()? {
-        _ if keys.is_empty() => Some(false),
-        "fanout" => Some(true),
-        "direct" => Some(is_taken(&|bound| bound == key)),
-        "topic" if is_taken(&|bound| bound == key || bound == ALL_KEYS) => Some(true),
-        "topic" if !key.contains(['*', '#']) => Some(is_taken(&|bound| matches(bound, key))),
-        // Two patterns may share only some of their keys.
-        _ => None,
+/// How a binding with this key can make others lose messages; `None` if another binding is known to take all that it would.
+pub(super) fn diversion(name: &str, exchange: &Exchange, key: &str) -> Option<String> {
+    if !exchange.queues_that_take(key).is_empty() {
+        return None;
     }
+    let doubt = match exchange.bindings {
+        Some(_) => "no queue takes all those messages",
+        None => "queuebench cannot see whether a queue takes all those messages",
+    };
+    let alternate = match &exchange.alternate {
+        Some(alternate) => format!("its alternate exchange `{alternate}`"),
+        None => "an alternate exchange".to_owned(),
+    };
+    Some(format!(
+        "the run would bind `{key}` to the exchange `{name}`, and {doubt}. Others would lose those that now go to {alternate} \
+         or back to their publisher"
+    ))
 }
 
 /// A remark in brackets that names the keys of the bindings. Empty unless the server shows some.
 fn bound_keys(exchange: &Exchange) -> String {
-    let mut keys: Vec<String> = exchange.keys.iter().flatten().map(|key| format!("`{key}`")).collect();
+    let mut keys: Vec<String> =
+        exchange.bindings.iter().flatten().map(|binding| format!("`{}`", binding.key)).collect();
     if keys.is_empty() {
         return String::new();
     }
@@ -106,43 +87,53 @@ fn bound_keys(exchange: &Exchange) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::topology::Binding;
     use super::*;
 
-    /// What a run does with an exchange that has an alternate.
+    /// What a run does with an exchange that shows no alternate. In a headers exchange, a key stands for a header to look for.
     fn decision(kind: Option<&str>, keys: Option<&[&str]>, key: Option<&str>) -> &'static str {
-        let exchange = Exchange {
-            kind: kind.map(str::to_owned),
-            alternate: kind.map(|_| "rest".to_owned()),
-            is_auto_delete: false,
-            keys: keys.map(|keys| keys.iter().map(|key| (*key).to_owned()).collect()),
-        };
+        let mut exchange = Exchange { kind: kind.map(str::to_owned), alternate: None, bindings: None };
+        if let Some(keys) = keys {
+            let bindings = exchange.bindings.insert(Vec::new());
+            for &key in keys {
+                bindings.push(Binding {
+                    key: key.to_owned(),
+                    selects_headers: !key.is_empty(),
+                    ..Binding::default()
+                });
+            }
+        }
         let mut findings = Findings::default();
         judge("events", &exchange, key, &mut findings);
-        match [&findings.obstacles, &findings.hazards, &findings.cautions].map(Vec::len) {
-            [1, 0, 0] => "refuses",
-            [0, 1, 0] => "needs --allow-harm",
-            [0, 0, 1] => "says what it binds",
-            [0, 0, 0] => "goes on",
+        match [&findings.obstacles, &findings.hazards].map(Vec::len) {
+            [1, 0] => "refuses",
+            [0, 1] => "needs --allow-harm",
+            [0, 0] => "goes on",
             _ => panic!("{findings:?}"),
         }
     }
 
     #[test]
-    fn a_binding_is_refused_where_the_broker_shows_that_it_diverts_messages() {
+    fn a_binding_is_refused_unless_another_is_known_to_cover_it() {
         let invoices = Some(&["invoice.*"][..]);
-        assert_eq!(decision(Some("topic"), None, None), "needs --allow-harm");
-        assert_eq!(decision(Some("topic"), invoices, Some("#")), "needs --allow-harm");
-        assert_eq!(decision(Some("topic"), invoices, Some("refund.new")), "needs --allow-harm");
-        assert_eq!(decision(Some("headers"), None, Some("invoice")), "needs --allow-harm");
+        assert_eq!(decision(None, None, None), "needs --allow-harm");
+        assert_eq!(decision(Some("fanout"), None, None), "needs --allow-harm");
         assert_eq!(decision(Some("fanout"), Some(&[]), None), "needs --allow-harm");
+        assert_eq!(decision(Some("topic"), None, Some("invoice.new")), "needs --allow-harm");
+        assert_eq!(decision(Some("topic"), invoices, None), "needs --allow-harm");
+        assert_eq!(decision(Some("topic"), invoices, Some("refund.new")), "needs --allow-harm");
+        assert_eq!(decision(Some("topic"), invoices, Some("invoice.#")), "needs --allow-harm");
+        assert_eq!(decision(Some("topic"), invoices, Some("*.new")), "needs --allow-harm");
+        assert_eq!(decision(Some("direct"), invoices, Some("invoice.new")), "needs --allow-harm");
+        assert_eq!(decision(Some("headers"), invoices, None), "needs --allow-harm");
 
-        assert_eq!(decision(Some("topic"), invoices, Some("invoice.new")), "goes on");
-        assert_eq!(decision(Some("topic"), Some(&["#"]), None), "goes on");
         assert_eq!(decision(Some("fanout"), invoices, None), "goes on");
-
-        assert_eq!(decision(Some("topic"), None, Some("invoice.*")), "says what it binds");
-        assert_eq!(decision(Some("topic"), invoices, Some("invoice.#")), "says what it binds");
-        assert_eq!(decision(None, None, None), "says what it binds");
+        assert_eq!(decision(Some("topic"), invoices, Some("invoice.new")), "goes on");
+        assert_eq!(decision(Some("topic"), invoices, Some("invoice.*")), "goes on");
+        assert_eq!(decision(Some("topic"), Some(&["invoice.#"]), Some("invoice.*.#")), "goes on");
+        assert_eq!(decision(Some("topic"), Some(&["#"]), None), "goes on");
+        assert_eq!(decision(Some("direct"), Some(&["invoice"]), Some("invoice")), "goes on");
+        assert_eq!(decision(Some("headers"), Some(&[""]), None), "goes on");
     }
 
     #[test]

@@ -8,33 +8,40 @@ use super::super::connection::{Connection, ConnectionError};
 use super::depth::Depth;
 use super::{binding, topology};
 use crate::QueueError;
+use crate::guest::Findings;
 use crate::message::Message;
-use crate::service::{Destination, Gap, Group as _, Results};
+use crate::service::{ALL_KEYS, Destination, Gap, Group as _, Results};
 
-/// Why we would miss the dead letters in `name`, or harm others.
-pub(super) async fn obstacle(
+/// Notes why we would miss the dead letters in `name`, or harm others.
+pub(super) async fn judge(
     config: &RabbitmqConfig,
     connection: &mut Connection,
     name: &str,
-) -> Result<Option<String>, ConnectionError> {
+    findings: &mut Findings,
+) -> Result<(), ConnectionError> {
+    const ADVICE: &str = "give --dead-letters its queue";
     if connection.has_exchange(name).await? {
         let exchange = topology::exchange(config, connection, name).await?;
-        let reason = match &exchange.kind {
-            Some(kind) if !binding::needs_no_key(kind) => {
-                format!("has the type {kind}, so no key gets all its messages")
-            }
-            _ if exchange.alternate.is_some() => {
-                "has an alternate, from which the run's binding would keep messages".to_owned()
-            }
-            _ if exchange.is_auto_delete => "is auto-delete, and may go with the run's binding".to_owned(),
-            _ => return Ok(None),
-        };
-        return Ok(Some(format!("the exchange `{name}` {reason}: give --dead-letters its queue")));
+        if let Some(kind) = &exchange.kind
+            && !binding::needs_no_key(kind)
+        {
+            findings.obstacles.push(format!(
+                "the exchange `{name}` has the type {kind}, so no key gets all its messages: {ADVICE}"
+            ));
+        } else if let Some(diversion) = binding::diversion(name, &exchange, ALL_KEYS) {
+            let or_management = if exchange.bindings.is_none() {
+                format!(", or {}", binding::SHOW_BINDINGS)
+            } else {
+                String::new()
+            };
+            findings.hazards.push(format!("{diversion}: {ADVICE}{or_management}"));
+        }
+    } else if connection.queue_counts(name).await?.is_some_and(|counts| counts.consumers > 0) {
+        findings.obstacles.push(format!(
+            "the queue `{name}` has consumers, so its depth does not show what arrives: give --dead-letters its exchange"
+        ));
     }
-    let has_consumers = connection.queue_counts(name).await?.is_some_and(|counts| counts.consumers > 0);
-    Ok(has_consumers.then(|| {
-        format!("the queue `{name}` has consumers, so its depth does not show what arrives: give --dead-letters its exchange")
-    }))
+    Ok(())
 }
 
 /// How much a queue without consumers grows.

@@ -15,12 +15,12 @@ use super::super::frame::{self, Frame, Method, Writer};
 use super::super::properties;
 use super::copies::{self, Death, Origin, Publication};
 use super::depth::Depth;
-use super::{OWN_QUEUE, binding, failed, topology};
+use super::tap::Tap;
+use super::{binding, failed, topology};
 use crate::QueueError;
 use crate::message::Message;
 use crate::service::{ALL_KEYS, Destination, Gap, Group as _, Results, Role, matches};
 
-const EXCLUSIVE: u8 = 4;
 const NO_ACK: u8 = 2;
 /// After the binding has gone, a message that was routed before has so long to reach our queue.
 const QUIET: Duration = Duration::from_millis(200);
@@ -30,10 +30,10 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Tail {
     from: Destination,
-    /// `None` after a failure. Our queue has then gone with the connection.
+    /// `None` after a failure. Our binding has then gone with the connection.
     connection: Option<Connection>,
     /// `None` if the results are taken from the user's queue.
-    own_queue: Option<String>,
+    tap: Option<Tap>,
     /// Whether the binding is known to get all that the exchange gets.
     gets_all: bool,
     /// Ends when the queue that our messages go to may have dropped one.
@@ -61,25 +61,26 @@ impl Tail {
             input_drops = watch_drops(config, input).await;
         }
         let mut connection = Connection::open(config).await?;
-        let mut own_queue = None;
+        let mut tap = None;
         let mut gets_all = from.key.is_none();
         if connection.has_exchange(&from.name).await? {
             if gets_all {
                 let exchange = topology::exchange(config, &mut connection, &from.name).await?;
                 gets_all = exchange.kind.as_deref().is_some_and(binding::needs_no_key);
             }
-            own_queue = Some(bind_own_queue(&mut connection, from).await?);
+            let key = from.key.as_deref().unwrap_or(ALL_KEYS);
+            tap = Some(Tap::open(&mut connection, &from.name, key).await?);
         } else {
             check_unread_queue(&mut connection, from).await?;
         }
-        let queue = own_queue.as_ref().unwrap_or(&from.name);
+        let queue = tap.as_ref().map_or(&from.name, |tap| &tap.queue);
         connection
             .call(frame::BASIC_CONSUME, |to| to.u16(0).short(queue).short(CONSUMER_TAG).u8(NO_ACK).u32(0))
             .await?;
         Ok(Self {
             from: from.clone(),
             connection: Some(connection),
-            own_queue,
+            tap,
             gets_all,
             input_drops,
             delivery: Delivery::default(),
@@ -179,16 +180,12 @@ impl Tail {
         }
     }
 
-    /// A queue that goes away makes the server nack each message that it has not confirmed yet, whoever published it. So
-    /// ours goes only when nothing is on its way to it.
+    /// Ends the copies, and deletes our queue when nothing is on its way to it.
     async fn leave(&mut self, into: &mut Vec<Message>) -> Result<(), ConnectionError> {
-        let Some(queue) = self.own_queue.clone() else {
+        let Some(Tap { queue, gate }) = self.tap.clone() else {
             return self.call(frame::BASIC_CANCEL, |to| to.short(CONSUMER_TAG).u8(0), into).await.map(drop);
         };
-        let Destination { name, key, .. } = self.from.clone();
-        let key = key.as_deref().unwrap_or(ALL_KEYS);
-        self.call(frame::QUEUE_UNBIND, |to| to.u16(0).short(&queue).short(&name).short(key).u32(0), into)
-            .await?;
+        self.call(frame::EXCHANGE_DELETE, |to| to.u16(0).short(&gate).u8(0), into).await?;
         loop {
             let before = self.results + self.copies;
             sleep(QUIET).await;
@@ -288,16 +285,6 @@ async fn watch_drops(config: &RabbitmqConfig, input: &Destination) -> Option<Abo
             sleep(LOOK_PAUSE).await;
         }
     })))
-}
-
-async fn bind_own_queue(connection: &mut Connection, from: &Destination) -> Result<String, ConnectionError> {
-    let queue = format!("{OWN_QUEUE}{}", uuid::Uuid::new_v4().simple());
-    connection.call(frame::QUEUE_DECLARE, |to| to.u16(0).short(&queue).u8(EXCLUSIVE).u32(0)).await?;
-    let key = from.key.as_deref().unwrap_or(ALL_KEYS);
-    connection
-        .call(frame::QUEUE_BIND, |to| to.u16(0).short(&queue).short(&from.name).short(key).u8(0).u32(0))
-        .await?;
-    Ok(queue)
 }
 
 /// Whoever reads a queue takes its messages.

@@ -17,9 +17,9 @@ use super::super::connection::{Connection, ConnectionError, PRECONDITION_FAILED}
 use super::super::consumer::CONSUMER_TAG;
 use super::super::frame::{self, DURABLE, Writer};
 use super::super::{RabbitmqConfig, management, other_product};
-use crate::service::did_you_mean;
+use crate::service::{ALL_KEYS, did_you_mean, matches};
 
-const ALTERNATE: &str = "alternate-exchange";
+pub(super) const ALTERNATE: &str = "alternate-exchange";
 const POLICY: &str = "effective_policy_definition";
 const TTL: &str = "x-message-ttl";
 /// The server compares this argument after the type and the limits of a queue, except after a quorum queue's TTL.
@@ -29,7 +29,7 @@ const NO_NUMBER: &[u8] = b"queuebench only asks";
 /// Each refusal names one difference. No declaration has more.
 const QUESTIONS_MAX: usize = 24;
 
-const EXCHANGE_AUTO_DELETE: u8 = 4;
+pub(super) const EXCHANGE_AUTO_DELETE: u8 = 4;
 const EXCHANGE_INTERNAL: u8 = 8;
 const QUEUE_AUTO_DELETE: u8 = 8;
 
@@ -40,10 +40,47 @@ pub(super) struct Exchange {
     pub(super) kind: Option<String>,
     /// Names the alternate exchange, if the server shows one.
     pub(super) alternate: Option<String>,
-    /// Whether it goes with its last binding.
-    pub(super) is_auto_delete: bool,
-    /// The keys of its bindings, without those of runs; `None` if the server does not show them.
-    pub(super) keys: Option<Vec<String>>,
+    /// Its bindings to queues, without those of runs; `None` if the server does not show them.
+    pub(super) bindings: Option<Vec<Binding>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Binding {
+    /// The name of the queue.
+    pub(super) destination: String,
+    pub(super) key: String,
+    /// Whether a headers exchange gives it only some messages.
+    pub(super) selects_headers: bool,
+}
+
+impl Exchange {
+    /// The bindings that are known to take every message whose key fits `pattern`.
+    pub(super) fn queues_that_take(&self, pattern: &str) -> Vec<&Binding> {
+        let mut takers = Vec::new();
+        for binding in self.bindings.iter().flatten() {
+            let takes_all = match self.kind.as_deref() {
+                Some("fanout") => true,
+                Some("headers") => !binding.selects_headers,
+                Some("direct") => binding.key == pattern,
+                Some("topic") => includes(&binding.key, pattern),
+                _ => false,
+            };
+            if takes_all {
+                takers.push(binding);
+            }
+        }
+        takers
+    }
+}
+
+/// Whether the pattern `wide` is known to fit every key that `narrow` fits.
+fn includes(wide: &str, narrow: &str) -> bool {
+    if wide == narrow || wide == ALL_KEYS {
+        return true;
+    }
+    // `matches` takes the wildcards of `narrow` for words, and `>` for the wildcard of NATS. But `*` does not include `#`.
+    let is_comparable = !(wide.contains('>') || wide.contains('*') && narrow.contains('#'));
+    is_comparable && matches(wide, narrow)
 }
 
 /// What the server shows of a queue. A limit that it does not show is `None`.
@@ -107,28 +144,44 @@ pub(super) async fn exchange(
     connection: &mut Connection,
     name: &str,
 ) -> Result<Exchange, ConnectionError> {
-    let Some(found) = shown(config, "exchanges", name, "").await else {
-        return redeclare_exchange(connection, name).await;
-    };
+    match shown_exchange(config, name).await {
+        Some(exchange) => Ok(exchange),
+        None => redeclare_exchange(connection, name).await,
+    }
+}
+
+/// `None` unless the management API shows the exchange.
+pub(super) async fn shown_exchange(config: &RabbitmqConfig, name: &str) -> Option<Exchange> {
+    let found = shown(config, "exchanges", name, "").await?;
     let mut exchange = Exchange {
         // The plugin for delayed messages routes as the type in this argument does.
         kind: owned(&found["arguments"]["x-delayed-type"]).or_else(|| owned(&found["type"])),
         alternate: owned(&found["arguments"][ALTERNATE]),
-        is_auto_delete: found["auto_delete"] == true,
-        keys: None,
+        bindings: None,
     };
     if let (None, Some(policy)) = (&exchange.alternate, found["policy"].as_str())
         && let Some(policy) = shown(config, "policies", policy, "").await
     {
         exchange.alternate = owned(&policy["definition"][ALTERNATE]);
     }
-    if let Some(Value::Array(mut bindings)) = shown(config, "exchanges", name, "/bindings/source").await {
-        bindings.retain(|binding| {
-            !binding["destination"].as_str().is_some_and(|queue| queue.starts_with(super::OWN_QUEUE))
-        });
-        exchange.keys = Some(bindings.iter().filter_map(|binding| owned(&binding["routing_key"])).collect());
+    if let Some(Value::Array(bindings)) = shown(config, "exchanges", name, "/bindings/source").await {
+        exchange.bindings = Some(bindings.iter().filter_map(binding_to_queue).collect());
     }
-    Ok(exchange)
+    Some(exchange)
+}
+
+/// `None` for a binding of a run, and for one to an exchange, which may route a message nowhere.
+fn binding_to_queue(shown: &Value) -> Option<Binding> {
+    let destination = owned(&shown["destination"])?;
+    if shown["destination_type"] != "queue" || destination.starts_with(super::OWN_QUEUE) {
+        return None;
+    }
+    let mut selects_headers = false;
+    for (name, value) in shown["arguments"].as_object().into_iter().flatten() {
+        // With `any` and no header to look for, a binding takes nothing.
+        selects_headers |= name != "x-match" || value != "all";
+    }
+    Some(Binding { destination, key: owned(&shown["routing_key"])?, selects_headers })
 }
 
 async fn redeclare_exchange(connection: &mut Connection, name: &str) -> Result<Exchange, ConnectionError> {
@@ -152,7 +205,6 @@ async fn redeclare_exchange(connection: &mut Connection, name: &str) -> Result<E
         }
         // The server compares the type first.
         exchange.kind = Some(kind.clone());
-        exchange.is_auto_delete = flags & EXCHANGE_AUTO_DELETE != 0;
         if argument == ALTERNATE {
             exchange.alternate = current;
             break;
