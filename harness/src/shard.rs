@@ -155,6 +155,10 @@ pub(crate) fn run(
         counters,
     };
     let emit: &dyn Fn(&Event) = &|event| {
+        // Without a runner, the events go to the log of a scheduler.
+        if !has_runner && matches!(event, Event::Sample { .. }) {
+            return;
+        }
         send(&Update { event: event.clone(), counts: trial.counters.take() });
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a system")?;

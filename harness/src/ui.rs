@@ -2,6 +2,7 @@
 //! went wrong. Elsewhere each trial gets a line, and a long one also a heartbeat. The run's `log.txt` has the trials' lines
 //! with timestamps, and what happens within a trial.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
+use queuebench_harness::event::TerminalOnly;
 use queuebench_reports::so_far::Column;
 use queuebench_testcontainers::{Progress, Running};
 
@@ -35,6 +37,8 @@ pub(crate) struct Ui {
     screen: Arc<Mutex<Option<Screen>>>,
     /// Present with `--metrics`.
     metrics: Option<Metrics>,
+    /// The captions of the values that were shown. Every shard of every trial sends its own.
+    shown_values: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The progress of a slow step before the load begins.
@@ -79,7 +83,13 @@ impl Ui {
 
     /// Plain lines, also on a terminal.
     pub(crate) fn plain() -> Self {
-        Self { bars: None, log: Arc::default(), screen: Arc::default(), metrics: None }
+        Self {
+            bars: None,
+            log: Arc::default(),
+            screen: Arc::default(),
+            metrics: None,
+            shown_values: Arc::default(),
+        }
     }
 
     /// The trials also feed these.
@@ -105,6 +115,21 @@ impl Ui {
     pub(crate) fn say(&self, line: &str) {
         let line = &printable(line);
         self.note(line);
+        self.print(line);
+    }
+
+    /// Shows values of the user's on a terminal, once for each `caption`. The log never gets them.
+    fn show_values(&self, caption: String, values: &TerminalOnly) {
+        let Some(values) = values.if_on_terminal() else { return };
+        let line = printable(&format!("{caption} (in no file of the run): {values}"));
+        let is_first = self.shown_values.lock().insert(caption);
+        if is_first {
+            self.print(&line);
+        }
+    }
+
+    /// A line for standard error only.
+    fn print(&self, line: &str) {
         match &self.bars {
             Some(bars) if !IS_COMMAND.load(Ordering::Relaxed) => {
                 // Ignore the error: the terminal may be gone.

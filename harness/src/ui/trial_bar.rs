@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
-use queuebench_harness::event::{Event, Snapshot};
+use queuebench_harness::event::{Event, Snapshot, TerminalOnly};
 use queuebench_harness::operation::functions::NO_PROMISE;
 use queuebench_model::{Outcome, Trial};
 
@@ -195,7 +195,7 @@ impl TrialBar {
                 }
             }
             Event::Draining { .. } => self.set_heartbeat("the load is over"),
-            Event::Waiting { .. } | Event::Warning { .. } => {}
+            Event::Waiting { .. } | Event::Warning { .. } | Event::Sample { .. } => {}
         }
     }
 
@@ -301,6 +301,11 @@ impl TrialBar {
         } else {
             self.ui.say(&format!("{}: ! {text}", self.label));
         }
+    }
+
+    /// Shows one of a service's results, if the output is a terminal.
+    pub(crate) fn show_values(&self, caption: String, values: &TerminalOnly) {
+        self.ui.show_values(caption, values);
     }
 
     /// Removes the bar and prints a final line.

@@ -1,5 +1,7 @@
 //! The events that a trial's process sends to the runner: one JSON object a line.
 
+use std::io::IsTerminal as _;
+
 use serde::{Deserialize, Serialize};
 
 use crate::counts::Counts;
@@ -41,6 +43,37 @@ pub enum Event {
         /// One sentence.
         text: String,
     },
+    /// One of a service's results, with its values.
+    Sample {
+        /// Like `a typical result`.
+        caption: String,
+        values: TerminalOnly,
+    },
+}
+
+/// A text with values from a user's messages or results. It has no `Display`, and its `Debug` hides it, so it cannot get
+/// into a record, an error or a log. Only the pipes between our own processes carry it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct TerminalOnly(String);
+
+impl TerminalOnly {
+    pub(crate) fn new(text: String) -> Self {
+        Self(text)
+    }
+
+    /// Returns the text if only a person sees this process's output, and `None` if a pipe, a file or a CI's log gets it.
+    pub fn if_on_terminal(&self) -> Option<&str> {
+        // Some CI services give a job a terminal, and store all that it shows. They set this variable.
+        let is_in_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
+        let is_terminal = std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
+        if is_terminal && !is_in_ci { Some(&self.0) } else { None }
+    }
+}
+
+impl std::fmt::Debug for TerminalOnly {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TerminalOnly").finish_non_exhaustive()
+    }
 }
 
 /// What the runner tells each of several shards, one JSON object a line on its standard input.

@@ -63,6 +63,8 @@ pub struct Plan {
     pub keys: Vec<Bytes>,
     /// The phases, in time order.
     pub phases: Vec<PhasePlan>,
+    /// Whether the keys are the user's own, from a trace.
+    pub has_keys_of_trace: bool,
 }
 
 /// What one shard sends in one phase.
@@ -138,7 +140,22 @@ impl Plan {
                 bodies: bodies.for_shard(shard),
             });
         }
-        Ok(Self { keys, phases })
+        Ok(Self { keys, phases, has_keys_of_trace: workload.keys == Keys::Trace })
+    }
+
+    /// Returns what a run's files call the key at `index`, or `None` for a message without a key.
+    ///
+    /// A key of a trace is called by its number among the trace's distinct keys, from 1. Unlike a hash, that cannot confirm
+    /// a guess of a short key, and whoever has the trace can look it up.
+    pub fn key_for_files(&self, index: usize) -> Option<String> {
+        let key = self.keys.get(index)?;
+        if key.is_empty() {
+            None
+        } else if self.has_keys_of_trace {
+            Some(format!("trace-key-{}", index + 1))
+        } else {
+            Some(String::from_utf8_lossy(key).into_owned())
+        }
     }
 }
 

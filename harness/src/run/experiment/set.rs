@@ -38,12 +38,16 @@ pub(super) fn resolve(
         if keys.iter().any(|earlier| earlier.overlaps(&key)) {
             return Err(assignment.refuse("another --set sets the same key").into());
         }
-        remarks.say(&format!("setting {} to {}", key.full_names(&profile, &subjects), assignment.text));
         keys.push(key);
     }
     let reading =
         choose_reading(assignments, |reading| builder.check(&builder.build(reading, &[])?, Remarks::IGNORED));
-    reading.map_err(|error| explain(&error, builder))
+    let reading = reading.map_err(|error| explain(&error, builder))?;
+    // No value is shown before its key has proved right, since that of a misspelt key may be a password.
+    for (key, assignment) in keys.iter().zip(assignments) {
+        remarks.say(&format!("setting {} to {}", key.full_names(&profile, &subjects), assignment.text));
+    }
+    Ok(reading)
 }
 
 /// Returns the name of the flag that must be used instead of `--set` for this key, or `None` if `--set` may set it.
@@ -60,7 +64,8 @@ fn required_flag(key: &Key) -> Option<&'static str> {
 }
 
 /// Words the error of a load that fails with the keys of `--set`. If the load cannot be built with those keys nor
-/// without them, the flags are at fault and their error is returned. Otherwise `error` gets the keys in front.
+/// without them, the flags are at fault and their error is returned. Otherwise `error` gets the keys in front,
+/// without their values.
 fn explain(error: &anyhow::Error, builder: &PointBuilder<'_>) -> anyhow::Error {
     let assignments = &builder.load.set;
     if builder.build(assignments, &[]).is_err()
@@ -68,7 +73,7 @@ fn explain(error: &anyhow::Error, builder: &PointBuilder<'_>) -> anyhow::Error {
     {
         return without_keys;
     }
-    let words: String = assignments.iter().map(|assignment| flag("set", &assignment.word())).collect();
+    let words: String = assignments.iter().map(|assignment| flag("set", &assignment.key)).collect();
     let has_list = assignments.iter().any(|it| split(&it.text, ',').len() > 1 || it.text.contains(".."));
     let hint = if has_list { "; --sweep tries several values" } else { "" };
     Usage::new(format!("with{words}: {}{hint}", with_causes(&**error))).into()

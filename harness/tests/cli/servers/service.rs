@@ -78,7 +78,7 @@ impl Host {
         );
 
         let said = words(&text(&with_results.stdout)).join(" ");
-        assert!(said.contains("raise `--timeout`") && said.contains("body: {\"cart\":"), "{said}");
+        assert!(said.contains("raise `--timeout`") && said.contains("body.cart (number)"), "{said}");
 
         // It drops messages here too, which nothing shows.
         let watched = self.load_service(&format!("{load} --gate *.delivery.lost==0"));
@@ -209,7 +209,8 @@ fn the_user_says_which_of_several_results_counts() {
     assert_exit(&host.load_service(&format!("{load} --expect body.status=SUCCESS")), 4);
     assert_eq!(host.concluded()["counts"]["lost"], 2);
     let page = page(host.dir.path());
-    assert!(page.contains("FAILURE") && !page.contains("hunter2"), "{page}");
+    assert!(page.contains("another value in body.status") && page.contains("reads like an error"), "{page}");
+    assert!(!page.contains("FAILURE") && !page.contains("hunter2"), "{page}");
 
     assert_exit(&host.load_service(&format!("{load} --results-per-message 2")), 0);
     assert_eq!(host.concluded()["counts"]["duplicated"], 0);

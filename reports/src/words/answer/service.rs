@@ -231,8 +231,7 @@ fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
         all.push(Caveat::new("Several results", text));
     }
     if results.unexpected > 0 {
-        let example =
-            results.unexpected_example.as_ref().map_or(".".to_owned(), |text| format!(", such as: {text}"));
+        let example = unexpected_result(results);
         let text = format!(
             "For {}, {name} gave results that fail `--expect`{example}",
             messages(results.unexpected)
@@ -247,6 +246,17 @@ fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
         all.push(Caveat::new("Too few results", text));
     }
     all
+}
+
+/// Ends the sentence on the results that fail `--expect`, with what the record knows of one.
+fn unexpected_result(results: &ResultFigures) -> String {
+    if let Some(fields) = &results.unexpected_fields {
+        return format!(". One has another value in {}. It has {fields}.", and(&results.unmet_places));
+    }
+    match &results.unexpected_example {
+        Some(example) => format!(", such as: {example}"),
+        None => ".".to_owned(),
+    }
 }
 
 fn of_group(name: &str, group: &GroupFigures, movement: Movement) -> Vec<String> {
@@ -314,7 +324,10 @@ pub(super) fn results(run: &Concluded) -> Vec<String> {
 }
 
 fn typical_result(name: &str, results: &ResultFigures) -> Option<String> {
-    let example = results.typical_example.as_ref()?;
+    let example = match &results.typical_fields {
+        Some(fields) => format!("{fields}. A run on a terminal shows its values."),
+        None => results.typical_example.clone()?,
+    };
     Some(format!("Without --expect, any result counts. A typical one of {name} has {example}"))
 }
 

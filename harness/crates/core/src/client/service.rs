@@ -27,6 +27,7 @@ use crate::description::service::{NAME, ServiceConfig};
 use crate::plan::Shard;
 use crate::profile::{MessageSet, Profile, Values, uuid_of};
 
+mod fields;
 mod ids;
 mod matching;
 mod observers;
@@ -37,6 +38,7 @@ mod sender;
 mod show;
 mod under_way;
 
+pub(crate) use fields::{describe_fields, places};
 pub(crate) use ids::Ids;
 pub(crate) use matching::{Fit, Match, Matcher, locate};
 pub use observers::check_names;
@@ -47,7 +49,7 @@ pub(crate) use passing::{Passed, Poll};
 use publisher::ServicePublisher;
 pub(crate) use sender::{Sender, Senders};
 pub use show::show;
-pub(crate) use show::{places, without_credentials_of};
+pub(crate) use show::without_credentials_of;
 pub(crate) use under_way::{Effect, UnderWay};
 
 /// What the trial must know of a message when the service is done with it.

@@ -19,7 +19,6 @@ use crate::plan::Plan;
 /// At most this many messages of one fate are listed. If there are more, an evenly spaced sample is listed.
 const LISTED_MAX: u64 = 1_000;
 const DELIVERIES_MAX: usize = 16;
-const KEY_BYTES_MAX: usize = 256;
 /// One fate has at most this many stretches. The closest ones are joined to keep this bound.
 const STRETCHES_MAX: usize = 32;
 /// Messages that are at most this far apart are always one stretch.
@@ -251,10 +250,11 @@ impl<'a> Inquiry<'a> {
         let ProducerTrail { trial_id, sends, acknowledgements, offset_s } = &sent.trail;
         let was_acknowledged = sent.acknowledged().contains(sequence);
         MessageEvidence {
-            id: trial_id.map(|trial| short_text(&message_id(trial, producer, sequence))),
+            id: trial_id
+                .map(|trial| String::from_utf8_lossy(&message_id(trial, producer, sequence)).into_owned()),
             producer: Some(producer),
             sequence: Some(sequence),
-            key: self.plan.and_then(|plan| sends.key(sequence, plan)).map(short_text),
+            key: self.plan.and_then(|plan| sends.key(sequence, plan)),
             sent_s: window_s(&sends.times, sequence, *offset_s),
             acknowledged_s: if was_acknowledged {
                 window_s(acknowledgements, sequence, *offset_s)
@@ -314,11 +314,6 @@ fn delivery(consumer: &ConsumerLedger, receipt: &Receipt) -> DeliveryEvidence {
 /// Counts the messages in all of `found`.
 fn total(found: &[Found]) -> u64 {
     found.iter().map(|part| part.sequences.len()).sum()
-}
-
-/// Converts an id or a key to text, cut to [`KEY_BYTES_MAX`].
-fn short_text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(KEY_BYTES_MAX)]).into_owned()
 }
 
 /// Returns the earliest and the latest time at which the message may have been noted in `times`, in seconds since the

@@ -80,9 +80,9 @@ impl Sends {
         }
     }
 
-    /// Looks up the key of the message with this `sequence` in the plan of the whole trial. Returns `None` if the
-    /// message has no key, or its slot was not kept.
-    pub(super) fn key<'a>(&self, sequence: u64, plan: &'a Plan) -> Option<&'a [u8]> {
+    /// Looks up the key of the message with this `sequence` in the plan of the whole trial, as a run's files call it.
+    /// Returns `None` if the message has no key, or its slot was not kept.
+    pub(super) fn key(&self, sequence: u64, plan: &Plan) -> Option<String> {
         let index = self.phases.iter().rposition(|phase| phase.first_sequence <= sequence)?;
         let PhaseSlots { first_sequence, shard, slots } = &self.phases[index];
         let slot = match slots {
@@ -92,8 +92,7 @@ impl Sends {
         // The shards take the slots of the whole plan in turn.
         let slot_in_whole = slot * u64::from(shard.of) + u64::from(shard.index);
         let key = plan.phases.get(index)?.keys.of_slot(slot_in_whole);
-        let name = plan.keys.get(key as usize)?;
-        if name.is_empty() { None } else { Some(name) }
+        plan.key_for_files(key as usize)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Recorded traces: records with a timestamp, a key and a payload.
 //!
 //! A trace is JSON lines, a JSON array, or a table with a header. [`recording`] drives all format detection. An
-//! ambiguous value stops the run with an error that names the line, the value and the profile key that resolves it. The
-//! whole trace is read into a compact form before the load starts.
+//! ambiguous value stops the run with an error that names the line and the profile key that resolves it. No error
+//! quotes a value, since a log may keep it. The whole trace is read into a compact form before the load starts.
 //!
 //! Commas, semicolons, tabs or bars may separate the columns of a table, or the character that `separator` names. With
 //! `payload = { kind = "trace", … }` alone, the first record decides whether the trace has keys.

@@ -209,7 +209,10 @@ impl Coordinator<'_> {
         measurement.trial.doubt = failed_consumers.doubt().or(drained.doubt);
         measurement.trial.queue_gone = drained.gone;
         measurement.ledger.add_to(&mut measurement.trial, promise, groups);
-        if let Some(seen) = seen_of_service {
+        if let Some(mut seen) = seen_of_service {
+            for sample in std::mem::take(&mut seen.samples) {
+                events(sample);
+            }
             topics[0].receivers().add_seen(seen, &mut measurement.trial, &config.profile);
         }
         super::evidence::add(&mut measurement, plan, config, &*topics[0]);

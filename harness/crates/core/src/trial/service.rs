@@ -21,6 +21,7 @@ use queuebench_queue::service::{Gap, Sight};
 use super::consumer::{Consumed, ConsumerTask, SharedLedger, SharedRecorder};
 use crate::client::service::{Passed, Sent, Service};
 use crate::clock::{self, Nanos};
+use crate::event::Event;
 use crate::profile::Profile;
 use crate::recorder::{Progress, RouteRecorder};
 
@@ -38,6 +39,8 @@ pub(crate) struct Seen {
     earliest: Vec<Histogram<u64>>,
     hides_work: bool,
     gaps: Vec<Gap>,
+    /// Results with their values. They go to the runner's terminal, and never into the trial.
+    pub(super) samples: Vec<Event>,
     done: u64,
     /// When we last saw the service done with a message, and when we stopped watching.
     last_done: Nanos,

@@ -146,7 +146,8 @@ impl ClusterWorker {
         }
         #[derive(Deserialize)]
         struct Node {}
-        let key = &self.keys[self.plan.phases[operation.phase].keys.of_slot(operation.slot) as usize];
+        let index = self.plan.phases[operation.phase].keys.of_slot(operation.slot) as usize;
+        let key = &self.keys[index];
         match self.client.ask(operation.lane, Call::Get(&key.path)).await {
             Ok((StatusCode::OK, body)) => {
                 let location = serde_json::from_slice::<Location<'_>>(&body).ok();
@@ -154,8 +155,11 @@ impl ClusterWorker {
                     let mut left = self.left.borrow_mut();
                     left.wrong += 1;
                     left.example.get_or_insert_with(|| {
-                        let text = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
-                        format!("{} is in {}, and {text} was answered", key.path, key.partition)
+                        // The answer is not quoted whole, since it repeats the key.
+                        let answered =
+                            location.as_ref().map_or("no partition", |location| location.partition.id);
+                        let name = self.plan.key_for_files(index).unwrap_or_default();
+                        format!("the key `{name}` is in {}, and {answered} was answered", key.partition)
                     });
                 } else if location.is_some_and(|location| location.primary.is_none()) {
                     // The primary was removed, and the partition has no new one yet.

@@ -134,7 +134,7 @@ impl<A: Access> Store<A> {
                 recorder.borrow_mut().keep(record);
                 let Err(error) = answer else { break };
                 if began.elapsed() >= patience || self.access.is_stopped() {
-                    return Err(format!("{name}: {error}"));
+                    return Err(format!("{}: {error}", self.names.in_files(key)));
                 }
                 sleep(Duration::from_millis(20)).await;
             }

@@ -18,6 +18,8 @@ const LAST: u32 = 8;
 pub(super) struct KeyNames {
     all: Vec<String>,
     of_profile: u32,
+    /// What a run's files call the profile's keys. Empty unless those are the user's own.
+    in_files: Vec<String>,
 }
 
 impl KeyNames {
@@ -28,7 +30,18 @@ impl KeyNames {
         for (kind, count) in [("extra", EXTRA), ("cold", COLD), ("after", LAST)] {
             all.extend((0..count).map(|number| format!("{prefix}/{kind}-{number:03}")));
         }
-        Self { all, of_profile }
+        let mut in_files = Vec::new();
+        if plan.has_keys_of_trace {
+            for index in 0..plan.keys.len() {
+                in_files.push(format!("{prefix}/{}", plan.key_for_files(index).unwrap_or_default()));
+            }
+        }
+        Self { all, of_profile, in_files }
+    }
+
+    /// The name of a key in the history and in errors. Only the store gets the true name of a trace's key.
+    pub(super) fn in_files(&self, key: u32) -> &str {
+        self.in_files.get(key as usize).unwrap_or(&self.all[key as usize])
     }
 
     pub(super) fn all(&self) -> &[String] {

@@ -227,7 +227,7 @@ fn history_entries(workers: &[Recorder], names: &KeyNames, first: u64) -> Vec<En
         recorder
             .records
             .iter()
-            .map(|record| record.entry(process(record.lane), &names[record.key]))
+            .map(|record| record.entry(process(record.lane), names.in_files(record.key)))
             .collect::<Vec<_>>()
     };
     (0_u64..).zip(workers).flat_map(of).collect()

@@ -271,6 +271,9 @@ impl<'a> Crew<'a> {
                 bar.warn(&text);
                 self.warnings.push(text);
             }
+            Event::Sample { caption, values } => {
+                bar.show_values(format!("{caption} of {}", self.spec.subject), &values);
+            }
             // Only the first report that the load has started counts.
             Event::Started { at_ns, .. } if plan_clock.origin().is_none() => {
                 self.sampler.follow((self.context.pids)());

@@ -121,10 +121,19 @@ pub struct ResultFigures {
     pub copies: u64,
     /// The messages without a result that had one which failed `expect`.
     pub unexpected: u64,
-    /// The last such result of one of them, without its credentials.
+    /// The fields of the last such result of one of them, with their types and sizes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unexpected_fields: Option<String>,
+    /// The places of `expect` at which that result has another value.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmet_places: Vec<String>,
+    /// Without `expect`, the fields of a result that looks like most others, with their types and sizes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_fields: Option<String>,
+    /// Only in records up to 0.1.9: the unexpected result itself, without its credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unexpected_example: Option<String>,
-    /// Without `expect`, one that looks like most others, without its credentials.
+    /// Only in records up to 0.1.9: the typical result itself, without its credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub typical_example: Option<String>,
     /// The other ones that had some results, but fewer than `results_per_message`.

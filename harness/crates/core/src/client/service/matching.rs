@@ -6,6 +6,7 @@ use queuebench_queue::message::Message;
 use serde_json::Value;
 
 use super::Ids;
+use super::fields::{is_name_of_field, is_name_of_header};
 use crate::description::service::{Expectation, IdPlace};
 use crate::profile::json_in;
 
@@ -109,6 +110,26 @@ impl Matcher<'_> {
             }
             _ => self.ids.find_in_json(field, end, &mut |number| add(number, item)),
         });
+    }
+
+    /// The places of `expect` at which the result for the message `number` has another value.
+    pub(crate) fn unmet_places(self, number: u64, result: &Message) -> Vec<String> {
+        let mut unmet = Vec::new();
+        let mut found = Vec::new();
+        for Expectation { place, .. } in self.expect {
+            let mut of_place = self.expect.to_vec();
+            of_place.retain(|other| other.place == *place);
+            Matcher { ids: self.ids, place: self.place, expect: &of_place }.find(
+                result,
+                number + 1,
+                &mut found,
+            );
+            let name = place.to_string();
+            if found.contains(&Match { number, fit: Fit::Unexpected }) && !unmet.contains(&name) {
+                unmet.push(name);
+            }
+        }
+        unmet
     }
 
     /// The result without the other items of its batch, which may be those of others.
@@ -226,8 +247,11 @@ pub(crate) fn locate(ids: Ids, message: &Message, end: u64) -> Option<IdPlace> {
     {
         return Some(IdPlace::Body(path));
     }
-    if let Some((name, _)) = message.headers.iter().find(|(_, value)| has_id(ids, value, end)) {
-        return Some(IdPlace::Header(String::from_utf8_lossy(name).into_owned()));
+    for (name, value) in &message.headers {
+        let name = String::from_utf8_lossy(name);
+        if has_id(ids, value, end) && is_name_of_header(&name) {
+            return Some(IdPlace::Header(name.into_owned()));
+        }
     }
     if has_id(ids, &message.key, end) {
         return Some(IdPlace::Key);
@@ -242,12 +266,22 @@ fn has_id(ids: Ids, text: &[u8], end: u64) -> bool {
     has_id
 }
 
-/// It names no index, so that it fits every item of a batch.
+/// It names no index, so that it fits every item of a batch. It ends before a name that may be a value, since it goes into
+/// the record.
 fn path_within(ids: Ids, value: &Value, end: u64) -> Option<Vec<String>> {
     match value {
-        Value::Object(fields) => fields
-            .iter()
-            .find_map(|(name, inner)| Some([vec![name.clone()], path_within(ids, inner, end)?].concat())),
+        Value::Object(fields) => {
+            for (name, inner) in fields {
+                let Some(mut path) = path_within(ids, inner, end) else { continue };
+                if is_name_of_field(fields, name) {
+                    path.insert(0, name.clone());
+                } else {
+                    path.clear();
+                }
+                return Some(path);
+            }
+            None
+        }
         Value::Array(items) => items.iter().find_map(|inner| path_within(ids, inner, end)),
         scalar => {
             let mut path = None;
@@ -415,6 +449,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_places_with_another_value_are_unmet() {
+        let expect: [Expectation; 3] =
+            ["body.kind=bill", "body.status=OK", "body.status=SKIPPED"].map(|text| text.parse().unwrap());
+        let matcher = Matcher { ids: IDS, place: &IdPlace::Body(Vec::new()), expect: &expect };
+        let result = Message::new(r#"{"id":1234567890123452,"kind":"bill","status":"FAILED"}"#);
+        assert_eq!(matcher.unmet_places(2, &result), ["body.status"]);
+    }
+
+    #[test]
     fn the_place_of_an_id_is_named_as_the_flag_wants_it() {
         let locate = |result: Message| locate(IDS, &result, 10).map(|place| place.to_string());
         let id = "1234567890123457";
@@ -422,6 +465,8 @@ mod tests {
             locate(Message::new(format!("{{\"orders\":[{{\"id\":{id}}}]}}"))).unwrap(),
             "body.orders.id"
         );
+        let by_customer = format!(r#"{{"bills":{{"ada@example.org":{{"id":{id}}}}}}}"#);
+        assert_eq!(locate(Message::new(by_customer)).unwrap(), "body.bills");
         assert_eq!(locate(Message::new("{}").with_key(id)).unwrap(), "key");
         let with_header = Message { headers: vec![("Order".into(), id.into())], ..Message::new("{}") };
         assert_eq!(find_in(&with_header, "header.order", &[]), [7]);

@@ -1,4 +1,5 @@
-//! A message as text. A run's files get forwarded, so they have no credential, and no value of a stranger's result.
+//! A message as text, with its values and without credentials. It is for `--dry-run` and for a terminal. A run's files get
+//! what `fields` makes of a result.
 
 use queuebench_queue::message::Message;
 use serde_json::Value;
@@ -48,34 +49,6 @@ pub(crate) fn without_credentials_of(sent: &Message, mut result: Message) -> Mes
         }
     }
     result
-}
-
-/// The places that a result has, as `--match` names them.
-pub(crate) fn places(message: &Message) -> Vec<String> {
-    let mut all = Vec::new();
-    if !message.key.is_empty() {
-        all.push("key".to_owned());
-    }
-    let headers = message.headers.iter().take(FIELDS_MAX);
-    all.extend(headers.map(|(name, _)| format!("header.{}", text(name))));
-    let mut fields = Vec::new();
-    add_fields(&json_in(&message.payload).unwrap_or_default().1, "body", &mut fields);
-    all.extend(fields);
-    all
-}
-
-fn add_fields(value: &Value, path: &str, all: &mut Vec<String>) {
-    match value {
-        Value::Object(fields) => {
-            for (name, inner) in fields {
-                if all.len() < FIELDS_MAX {
-                    add_fields(inner, &format!("{path}.{}", text(name.as_bytes())), all);
-                }
-            }
-        }
-        Value::Array(items) if !items.is_empty() => add_fields(&items[0], path, all),
-        _ => all.push(path.to_owned()),
-    }
 }
 
 /// JSON without a credential stays as it was written.
@@ -166,12 +139,5 @@ mod tests {
     fn a_credential_that_a_result_quotes_is_masked_too() {
         let quoting = without_credentials_of(&result(), Message::new("401 for Bearer hunter2"));
         assert_eq!(show(&quoting), ["body: 401 for Bearer ***"]);
-    }
-
-    #[test]
-    fn a_result_of_a_stranger_is_shown_without_any_value() {
-        let wanted = ["key", "header.Authorization", "header.kind", "body.items.api_key", "body.items.name"];
-        assert_eq!(places(&result()), wanted);
-        assert_eq!(places(&Message::new("hunter2")), ["body"]);
     }
 }

@@ -61,5 +61,9 @@ pub(super) fn narrow(index: usize) -> u32 {
 
 /// Returns the error's text without its line number. The parser gets one line at a time, so it would always say line 1.
 pub(super) fn json_error(error: &serde_json::Error) -> String {
+    // The parser's own words for this kind of error quote the value.
+    if error.is_data() {
+        return format!("a value of the wrong type in column {}", error.column());
+    }
     error.to_string().replace(" at line 1 column ", " in column ")
 }

@@ -87,11 +87,10 @@ pub(super) fn read(
         values.note(beside_time.map(|(_, field)| field));
         layout.row(&record, columns).and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
     }
-    if let Values::Rates { example } = values {
-        return Err(format!(
-            "its rows have rates like `{example}`, and a trace has one message a row. Give a phase those rates instead: \
-             `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
-        ));
+    if values == Values::Rates {
+        let reason = "its rows have rates, and a trace has one message a row. Give a phase those rates instead: \
+                      `rate = { steps = [\"600/s\", \"3k/s\"] }`";
+        return Err(reason.to_owned());
     }
     Ok(DetectedFormat {
         format: format!(
@@ -236,7 +235,7 @@ impl Layout {
         let field =
             record.get(place).ok_or_else(|| format!("the field `{}` is missing", self.names[place]))?;
         str::from_utf8(field).map_err(|_| {
-            format!("`{}` is not UTF-8; save the file in that encoding", String::from_utf8_lossy(field))
+            format!("the field `{}` is not UTF-8; save the file in that encoding", self.names[place])
         })
     }
 

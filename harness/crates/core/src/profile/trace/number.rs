@@ -43,11 +43,9 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
     match (in_style(text, POINT), in_style(text, COMMA)) {
         (Some(with_point), Some(with_comma)) if with_point != with_comma => {
             if text.contains(|mark| unclear.contains(mark)) {
-                return Err(format!(
-                    "`{text}` may be {} or {}; with a unit as `time_format`, such as `unix-s`, it is the first",
-                    text.replace(',', "."),
-                    text.replace([',', '.'], "")
-                ));
+                let reason = "the point or comma in its time may be a decimal mark or separate thousands; with a unit as \
+                              `time_format`, such as `unix-s`, it is a decimal mark";
+                return Err(reason.to_owned());
             }
             Ok(Some(if text.contains(POINT.decimal) { with_point } else { with_comma }))
         }
@@ -93,10 +91,9 @@ fn scientific(text: &str) -> Result<Option<Decimal>, String> {
     let decimals = mantissa.split_once('.').map_or(0, |(_, decimals)| decimals.len());
     // A number as large as a Unix time, with more than three of its digits not written out, has been rounded.
     if exponent > 8 && usize::from(exponent.unsigned_abs()) > decimals + 3 {
-        return Err(format!(
-            "`{text}` has lost digits, as spreadsheets shorten long numbers; show the column as a number without \
-             decimals and save it again"
-        ));
+        let reason = "its time has lost digits, as spreadsheets shorten long numbers; show the column as a number without \
+                      decimals and save it again";
+        return Err(reason.to_owned());
     }
     // A float prints as the shortest number that reads back as itself, and without an exponent.
     Ok(in_style(&number.to_string(), POINT))

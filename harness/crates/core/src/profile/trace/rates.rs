@@ -9,9 +9,7 @@ pub(super) enum Values {
     Unseen,
     Numbers,
     /// Numbers, of which some have the unit of a rate.
-    Rates {
-        example: String,
-    },
+    Rates,
     Other,
 }
 
@@ -30,7 +28,7 @@ impl Values {
             let is_rate =
                 unit.len() < text.len() && !is_reading && UNIT_ENDS.iter().any(|end| unit.ends_with(end));
             match self {
-                Self::Unseen | Self::Numbers if is_rate => *self = Self::Rates { example: text.into_owned() },
+                Self::Unseen | Self::Numbers if is_rate => *self = Self::Rates,
                 Self::Unseen if unit.is_empty() => *self = Self::Numbers,
                 _ if is_rate || unit.is_empty() => {}
                 _ => *self = Self::Other,
@@ -51,10 +49,7 @@ mod tests {
 
     #[test]
     fn only_a_table_of_nothing_but_rates_is_one() {
-        assert_eq!(
-            noted(&["0", "", "3.00K req/s", "600 req/s"]),
-            Values::Rates { example: "3.00K req/s".to_owned() }
-        );
+        assert_eq!(noted(&["0", "", "3.00K req/s", "600 req/s"]), Values::Rates);
         assert_eq!(noted(&["600", "3000.5"]), Values::Numbers);
         assert_eq!(noted(&["600 req/s", "order 7"]), Values::Other);
         assert_eq!(noted(&["12 m/s"]), Values::Other);

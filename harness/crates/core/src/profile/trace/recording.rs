@@ -372,7 +372,7 @@ impl<'a> RecordingBuilder<'a> {
                 Err(TimeError::DayOrMonth { day_first, month_first }) => {
                     self.lacks_date_order = true;
                     return Err(format!(
-                        "`{text}` may have the day first or the month; say `time_format = \"{day_first}\"` or \
+                        "its date may have the day first or the month; say `time_format = \"{day_first}\"` or \
                          \"{month_first}\" in [workload.trace]"
                     ));
                 }

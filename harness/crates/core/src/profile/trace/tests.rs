@@ -43,7 +43,7 @@ fn the_time_format_is_detected_unless_given() {
     assert_eq!(trace("1700000000", "1700000002"), Ok(2_000_000_000));
     assert_eq!(trace("1700000000000", "\"1700000002000\""), Ok(2_000_000_000));
     let error = trace("0", "\"yesterday\"").unwrap_err().to_string();
-    assert!(error.contains("line 2: `yesterday` is neither a date nor a number"), "{error}");
+    assert!(error.contains("line 2: its time is neither a date nor a number"), "{error}");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_bad_record_is_named_by_its_line() {
     for (text, wants) in [
         ("{\"at\":1,\"who\":\"a\"}\n{\"at\":2}\n", "line 2: the field `who` is missing"),
         ("{\"at\":1,\"who\":\"a\"}\nnonsense\n", "line 2: not JSON"),
-        ("{\"at\":\"x\",\"who\":\"a\"}", "line 1: `x` is not a number of unix-s"),
+        ("{\"at\":\"x\",\"who\":\"a\"}", "line 1: its time is not a number of unix-s"),
         ("", "it has no records"),
     ] {
         let error = load(text, TraceFormat::Jsonl, "unix-s").unwrap_err().to_string();
@@ -146,11 +146,14 @@ fn ambiguous_input_is_refused_with_the_key_that_resolves_it() {
     for (content, wants) in [
         (
             table("05/01/2024 10:00", "06/01/2024 10:00"),
-            "line 2: `05/01/2024 10:00` may have the day first or the month; say `time_format = \"%d/%m/%Y %H:%M\"` or \"%m/%d/%Y %H:%M\"",
+            "line 2: its date may have the day first or the month; say `time_format = \"%d/%m/%Y %H:%M\"` or \"%m/%d/%Y %H:%M\"",
         ),
-        (table("1.250", "2.250"), "line 2: `1.250` may be 1.250 or 1250; with a unit as `time_format`"),
-        (table("1.7E+12", "1.7E+12"), "line 2: `1.7E+12` has lost digits"),
-        (table("0", "Total"), "line 3: `Total` is neither a date nor a number"),
+        (
+            table("1.250", "2.250"),
+            "line 2: the point or comma in its time may be a decimal mark or separate thousands; with a unit as `time_format`",
+        ),
+        (table("1.7E+12", "1.7E+12"), "line 2: its time has lost digits"),
+        (table("0", "Total"), "line 3: its time is neither a date nor a number"),
         (
             "timestmp,key,payload\n1,a,b\n".to_owned(),
             "line 1: the header has no `timestamp` (did you mean `timestmp`?); `timestamp` in",
@@ -163,7 +166,7 @@ fn ambiguous_input_is_refused_with_the_key_that_resolves_it() {
         assert!(error.contains(wants), "wanted {wants:?}: {error}");
     }
     let error = saved("t.csv", b"timestamp,key,payload\n1,Z\xfcrich,b\n", true).unwrap_err();
-    assert!(error.contains("line 2: `Z\u{fffd}rich` is not UTF-8"), "{error}");
+    assert!(error.contains("line 2: the field `key` is not UTF-8"), "{error}");
     // A later date tells which of day and month is which.
     let american = table("05/01/2024 10:00 AM", "5/13/2024 10:00 AM");
     assert_eq!(saved("t.csv", american.as_bytes(), true).unwrap().0[1].0, 12 * 86_400_000);
@@ -295,7 +298,7 @@ fn a_kcat_dump_keeps_the_bytes_of_its_keys_and_bodies() {
 fn a_table_of_rates_is_no_trace() {
     let rates = "at,who\n2026-03-17 12:00:00,600 req/s\n2026-03-17 12:00:05,3.00K req/s\n";
     let error = load(rates, TraceFormat::Csv, "auto").unwrap_err().to_string();
-    assert!(error.contains("its rows have rates like `600 req/s`"), "{error}");
+    assert!(error.contains("its rows have rates, and"), "{error}");
 }
 
 #[test]

@@ -80,22 +80,23 @@ impl<'a> Times<'a> {
             "spreadsheet-days" => return from_spreadsheet_days(text),
             "auto" => return self.read_any_form(text, if has_decimal_commas { ",." } else { "," }),
             "rfc3339" => {
-                let at = text
-                    .parse()
-                    .map_err(|e| TimeError::Invalid(format!("`{text}` is not an RFC 3339 time: {e}")))?;
+                let at = text.parse().map_err(|_| {
+                    TimeError::Invalid(
+                        "its time is not an RFC 3339 time, like 2024-05-01T10:00:00Z".to_owned(),
+                    )
+                })?;
                 return nanoseconds(at);
             }
             pattern => {
-                let at = patterns::parse(pattern, text).map_err(|e| {
-                    TimeError::Invalid(format!("`{text}` is not of the form `{pattern}`: {e}"))
-                })?;
+                let at = patterns::parse(pattern, text)
+                    .map_err(|_| TimeError::Invalid(format!("its time is not of the form `{pattern}`")))?;
                 return nanoseconds(at);
             }
         };
         // With an explicit unit, the number is taken as written.
         match decimal(text, "") {
-            Ok(Some(number)) => number.times(unit).ok_or_else(|| out_of_range(text)),
-            Ok(None) => Err(TimeError::Invalid(format!("`{text}` is not a number of {}", self.format))),
+            Ok(Some(number)) => number.times(unit).ok_or_else(out_of_range),
+            Ok(None) => Err(TimeError::Invalid(format!("its time is not a number of {}", self.format))),
             Err(reason) => Err(TimeError::Invalid(reason)),
         }
     }
@@ -112,7 +113,7 @@ impl<'a> Times<'a> {
         if let Some(number) = decimal(text, unclear).map_err(TimeError::Invalid)? {
             let (form, unit) = unit_by_size(number);
             self.note_form(form);
-            return number.times(unit).ok_or_else(|| out_of_range(text));
+            return number.times(unit).ok_or_else(out_of_range);
         }
         match Pieces::parse(text) {
             Ok(pieces) => self.read_iso_8601(&pieces),
@@ -128,7 +129,7 @@ impl<'a> Times<'a> {
         });
         let date = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
         let at = offset.unwrap_or(Offset::UTC).to_timestamp(date);
-        nanoseconds(at.map_err(|_| out_of_range(&date.to_string()))?)
+        nanoseconds(at.map_err(|_| out_of_range())?)
     }
 
     /// Parses a date by the usual patterns. While the order of day and month is unknown, both are tried: a date that
@@ -156,9 +157,9 @@ impl<'a> Times<'a> {
             },
         };
         let Some((at, _)) = found else {
-            return Err(TimeError::Invalid(format!(
-                "`{text}` is neither a date nor a number since 1970; a pattern as `time_format` says how to read it"
-            )));
+            return Err(TimeError::Invalid(
+                "its time is neither a date nor a number since 1970; a pattern as `time_format` says how to read it".to_owned()
+            ));
         };
         self.note_form("dates as people and logs write them, taken as UTC unless they have an offset");
         nanoseconds(at)
@@ -175,11 +176,11 @@ impl<'a> Times<'a> {
 fn from_spreadsheet_days(text: &str) -> Result<i64, TimeError> {
     const MS_PER_DAY: i64 = 86_400_000;
     let days = decimal(text, "").ok().flatten();
-    let days = days.ok_or_else(|| TimeError::Invalid(format!("`{text}` is not a number of days")))?;
+    let days = days.ok_or_else(|| TimeError::Invalid("its time is not a number of days".to_owned()))?;
     days.times(MS_PER_DAY)
         .and_then(|ms| ms.checked_sub(SPREADSHEET_DAYS.start * MS_PER_DAY))
         .and_then(|since_1970_ms| since_1970_ms.checked_mul(1_000_000))
-        .ok_or_else(|| out_of_range(text))
+        .ok_or_else(out_of_range)
 }
 
 /// Guesses the unit of a Unix time from its size. Returns a description of the unit, and its length in nanoseconds.
@@ -193,11 +194,11 @@ fn unit_by_size(number: Decimal) -> (&'static str, i64) {
 }
 
 fn nanoseconds(at: Timestamp) -> Result<i64, TimeError> {
-    i64::try_from(at.as_nanosecond()).map_err(|_| out_of_range(&at.to_string()))
+    i64::try_from(at.as_nanosecond()).map_err(|_| out_of_range())
 }
 
-fn out_of_range(text: &str) -> TimeError {
-    TimeError::Invalid(format!("`{text}` is out of range: times are of the years 1678 to 2262"))
+fn out_of_range() -> TimeError {
+    TimeError::Invalid("its time is out of range: times are of the years 1678 to 2262".to_owned())
 }
 
 #[cfg(test)]
@@ -298,16 +299,16 @@ mod tests {
     #[test]
     fn an_invalid_time_is_refused_with_the_reason() {
         for (format, text, wants) in [
-            ("auto", "yesterday", "`yesterday` is neither a date nor a number"),
-            ("auto", "1.250", "`1.250` may be"),
-            ("auto", "1.7E+12", "`1.7E+12` has lost digits"),
-            ("unix-s", "x", "`x` is not a number of unix-s"),
+            ("auto", "yesterday", "its time is neither a date nor a number"),
+            ("auto", "1.250", "decimal mark or separate thousands"),
+            ("auto", "1.7E+12", "its time has lost digits"),
+            ("unix-s", "x", "its time is not a number of unix-s"),
             ("rfc3339", "01.05.2024", "is not an RFC 3339 time"),
-            ("%Y", "x", "`x` is not of the form `%Y`"),
+            ("%Y", "x", "its time is not of the form `%Y`"),
             ("auto", "99999999999999999999", "is out of range"),
         ] {
             let Err(TimeError::Invalid(reason)) = read(format, text) else { panic!("{text}") };
-            assert!(reason.contains(wants), "{reason}");
+            assert!(reason.contains(wants) && !reason.contains(&format!("`{text}`")), "{reason}");
         }
     }
 }

@@ -16,10 +16,12 @@ use tokio_util::sync::CancellationToken;
 use super::Records;
 use super::reading::{Arrival, RETRY_PAUSE, read_all};
 use crate::client::service::{
-    Effect, Fit, Match, Matcher, Service, UnderWay, locate, places, show, without_credentials_of,
+    Effect, Fit, Match, Matcher, Service, UnderWay, describe_fields, locate, places, show,
+    without_credentials_of,
 };
 use crate::clock::{self, Nanos};
 use crate::description::service::{IdPlace, ServiceConfig};
+use crate::event::{Event, TerminalOnly};
 
 mod repeats;
 mod typical;
@@ -30,7 +32,7 @@ use typical::Typical;
 /// How long to wait for a match after a result had our id in the wrong place. A service may send another event with the
 /// id just before the result that we look for.
 const MISPLACED_NS: Nanos = 2_000_000_000;
-/// At most this many messages keep their last unexpected result. The summary shows one as an example.
+/// At most this many messages keep their last unexpected result. The summary describes one as an example.
 const EXAMPLES_MAX: usize = 1_024;
 
 /// A result that matched nothing, while none has matched yet.
@@ -88,7 +90,8 @@ pub(super) async fn read(
         service.notices.fail(complaint);
     }
     records.seen.gaps.extend(unseen.into_iter().chain(gap));
-    reader.finish(results.copies(), &service.example(), &mut records);
+    records.seen.samples = reader.samples(&service.example());
+    reader.finish(results.copies(), &mut records);
 }
 
 impl<'a> Reader<'a> {
@@ -185,16 +188,37 @@ impl<'a> Reader<'a> {
         records.ledger.lock().receive(producer, 0, sequence, || false);
     }
 
-    /// Adds the figures and gaps of the results to `records`.
-    ///
-    /// `copies` is the number of our own messages that the broker itself copied to the results' destination. `sent` is
-    /// one of our messages, whose credentials are removed from the results that are shown as examples.
-    pub(in crate::trial) fn finish(self, copies: u64, sent: &Message, records: &mut Records) {
+    /// Returns the events that show the typical and an unexpected result on a terminal. `sent` is one of our messages,
+    /// whose credentials are removed from them.
+    fn samples(&self, sent: &Message) -> Vec<Event> {
+        let mut samples = Vec::new();
+        if let Some((number, result)) = self.typical.result() {
+            samples.push(sample("a typical result", sent, self.matcher.without_others(number, result)));
+        }
+        if let Some((number, result)) = self.unexpected.first_key_value() {
+            samples.push(sample(
+                "a result that fails --expect",
+                sent,
+                self.matcher.part_for(*number, result),
+            ));
+        }
+        samples
+    }
+
+    /// Adds the figures and gaps of the results to `records`. `copies` is the number of our own messages that the broker
+    /// itself copied to the results' destination.
+    pub(in crate::trial) fn finish(mut self, copies: u64, records: &mut Records) {
         for number in self.repeats.iter().flat_map(Repeats::late_repeats) {
             self.count_repeat(number, records);
         }
-        let example =
-            self.unexpected.first_key_value().map(|(number, result)| self.matcher.part_for(*number, result));
+        if let Some((number, result)) = self.typical.result() {
+            self.figures.typical_fields = Some(describe_fields(&self.matcher.without_others(number, result)));
+        }
+        if let Some((&number, result)) = self.unexpected.first_key_value() {
+            self.figures.unexpected_fields =
+                Some(describe_fields(&self.matcher.without_others(number, result)));
+            self.figures.unmet_places = self.matcher.unmet_places(number, result);
+        }
         let seen = &mut records.seen;
         if copies > 0 && !self.has_matched {
             let results = self.config.results.as_deref().unwrap_or_default();
@@ -214,13 +238,9 @@ impl<'a> Reader<'a> {
             );
             seen.gaps.push(Gap { cause, explains_missing: true });
         }
-        let typical =
-            self.typical.into_result().map(|(number, result)| self.matcher.without_others(number, &result));
         seen.figures.results = Some(ResultFigures {
             copies,
-            typical_example: typical.map(|result| shown(sent, result)),
             unexpected: self.under_way.count_awaited(|one| one.had_unexpected),
-            unexpected_example: example.map(|result| shown(sent, result)),
             incomplete: self.under_way.count_awaited(|one| one.results > 0 && !one.had_unexpected),
             differing: self.repeats.as_ref().map_or(0, |repeats| repeats.differing as u64),
             is_ambiguous: self.repeats.is_some_and(|repeats| repeats.are_usual()),
@@ -270,7 +290,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Formats a result on one line, without the credentials that our message `sent` had.
-fn shown(sent: &Message, result: Message) -> String {
-    show(&without_credentials_of(sent, result)).join("; ")
+/// Puts a result on one line, without the credentials that our message `sent` had.
+fn sample(caption: &str, sent: &Message, result: Message) -> Event {
+    let values = show(&without_credentials_of(sent, result)).join("; ");
+    Event::Sample { caption: caption.to_owned(), values: TerminalOnly::new(values) }
 }

@@ -128,7 +128,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     }
     let has_given_up = is_awaited(now);
     watcher.into_iter().for_each(|watcher| watcher.finish(&mut records.seen, &[], nanos(now)));
-    reader.into_iter().for_each(|reader| reader.finish(0, &Published::new(""), &mut records));
+    reader.into_iter().for_each(|reader| reader.finish(0, &mut records));
     let seen = records.into_result(nanos(now)).of_service.unwrap();
     let recorder = std::sync::Arc::into_inner(recorder).unwrap().into_inner();
     let consumer = crate::trial::consumer::ConsumerResult::new(vec![ledger.take()], recorder, Vec::new());

@@ -78,6 +78,13 @@ impl ResultFigures {
             of_others: self.of_others.max(shard.of_others),
             copies: self.copies + shard.copies,
             unexpected: self.unexpected + shard.unexpected,
+            unmet_places: if self.unexpected_fields.is_some() {
+                self.unmet_places
+            } else {
+                shard.unmet_places
+            },
+            unexpected_fields: self.unexpected_fields.or(shard.unexpected_fields),
+            typical_fields: self.typical_fields.or(shard.typical_fields),
             unexpected_example: self.unexpected_example.or(shard.unexpected_example),
             typical_example: self.typical_example.or(shard.typical_example),
             incomplete: self.incomplete + shard.incomplete,

@@ -38,8 +38,8 @@ impl Typical {
     }
 
     /// Returns the number of the winning result's message, and that result; `None` if there was no result.
-    pub(super) fn into_result(self) -> Option<(u64, Message)> {
-        self.candidate.map(|(number, result, _)| (number, result))
+    pub(super) fn result(&self) -> Option<(u64, &Message)> {
+        self.candidate.as_ref().map(|(number, result, _)| (*number, result))
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
                 let field = if errors.contains(&number) { "error" } else { "amount" };
                 typical.note(number, &Message::new(format!(r#"{{"id":{number},"{field}":{}}}"#, number * 7)));
             }
-            let (_, result) = typical.into_result().unwrap();
+            let (_, result) = typical.result().unwrap();
             assert!(String::from_utf8_lossy(&result.payload).contains(wanted), "{errors:?}");
         }
     }
