@@ -260,8 +260,7 @@ fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
         if config.terms().routes_results {
             let key = config.results_key.as_deref().unwrap_or(ALL_KEYS);
             lines.push(format!(
-                    "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`. A message that \
-                     only this binding fits would go neither to an alternate exchange nor back to its publisher."
+                "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`."
                 ));
         }
     }

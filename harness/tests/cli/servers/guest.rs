@@ -16,6 +16,10 @@ const BACKLOG: &str = "duration = '2s'\nconsumers = 'absent'";
 fn a_guest_of_postgres_does_no_harm() {
     let host = Host::start("postgres", PowerLoss, "");
     host.conforms("power-loss", "before-ack", "table = 'orders'", false);
+    // An empty table may be a queue whose consumers keep up.
+    let _jobs = host.create("jobs", &json!({}));
+    assert_fails(&host.run("table = 'jobs'", ""), 1, "would remove the messages that others add to it");
+    assert_exit(&host.run("table = 'jobs'", "--allow-harm"), 0);
     assert_fails(&host.run("", "--replicas 3"), 1, "node-loss needs `synchronous_standby_names`");
 }
 
@@ -39,6 +43,11 @@ fn a_guest_of_nats_does_no_harm() {
     let host = Host::start("nats", ProcessCrash, "");
     host.conforms("process-crash", "unknown", "stream = 'orders'\nsubject = 'orders.messages'", true);
     host.loads_a_service("--to carts.messages --group shop", "bills.messages");
+    let _jobs = host.create("jobs", &json!({ "retention": "work-queue" }));
+    let jobs = "stream = 'jobs'\nsubject = 'jobs.messages'\nretention = 'work-queue'\namend = true";
+    let refused = host.run(jobs, "");
+    assert_fails(&refused, 1, "would remove the messages that others add to it");
+    assert_fails(&refused, 1, "`amend` would change the stream `jobs`");
     assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 0, "`connections` has no effect");
     assert_eq!(host.subject()["settings"].get("connections"), None);
 
@@ -85,7 +94,8 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     host.listing
         .push_str(&format!("?heartbeat=30&auth_mechanism=amqplain&management=http://127.0.0.1:{port}"));
     host.conforms("power-loss", "before-ack", "exchange = 'orders'", true);
-    host.loads_a_service("--to carts --group carts.shop", "bills");
+    // No queue takes the results.
+    host.loads_a_service("--to carts --group carts.shop --allow-harm", "bills");
 
     let policy =
         json!({ "pattern": "^qb-", "apply-to": "queues", "definition": { "max-length": 10 } }).to_string();
@@ -100,6 +110,7 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
 
     host.address.clone_from(&host.listing);
     assert!(host.findings().contains("max-length"));
+    assert_fails(&host.run("exchange = 'bills'", ""), 1, "would take the messages of others");
     assert_fails(&host.run("", "--replicas 3"), 1, "the cluster has 1");
 }
 
@@ -124,11 +135,16 @@ fn a_nats_without_its_monitoring_port_runs_with_the_stated_class() {
 fn a_guest_of_redis_does_no_harm() {
     let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;
     let mut host = Host::start("redis", PowerLoss, script);
-    host.conforms("power-loss", "before-ack", "stream = 'orders'\ntrim = false", true);
+    host.conforms("power-loss", "before-ack", "stream = 'orders'", true);
     host.loads_a_service("--to carts --group shop", "bills");
     let groups = host.tell("XINFO GROUPS orders");
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
-    assert_fails(&host.run("stream = 'orders'", "--allow-harm"), 1, "would remove");
+    assert_fails(&host.run("stream = 'orders'\ntrim = true", "--allow-harm"), 1, "would remove");
+    host.tell("XADD played MAXLEN 0 * payload none");
+    assert_fails(&host.run("stream = 'played'\ntrim = true", ""), 1, "would remove the messages that others add");
+    // The client of a stream that the run creates trims it after a second.
+    assert_exit(&host.load("stream = 'played'", "duration = '1500ms'", ""), 0);
+    assert!(host.tell("XLEN played").starts_with(":150\r"), "{}", host.tell("XLEN played"));
     host.tell("CONFIG SET maxmemory 100mb maxmemory-policy volatile-lru");
     assert_fails(&host.run("", ""), 1, "evict the keys of others; --allow-harm");
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use queuebench_queue::Durability::ProcessCrash;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::Message;
-use queuebench_queue::service::{self, Destination, Gap, Group, Results};
+use queuebench_queue::service::{self, Destination, Gap, Group, Load, LoadKeys, Results};
 use queuebench_queue::{Outcome, Producer, QueueConfig};
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange, free_port};
-use crate::{assert_fails, queuebench, text, words};
+use crate::{assert_exit, assert_fails, queuebench, words};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -199,6 +199,7 @@ fn long_check_a_load_through_rabbitmq_harms_nobody_and_knows_the_brokers_own_doi
     notices_limits(&owner, &plain, &managed);
     leaves_out_copies(&owner, &plain);
     leaves_without_nacks(&owner, &plain);
+    pushes_nothing_out(&owner, &plain, &managed);
 }
 
 fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
@@ -215,6 +216,13 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
         assert_fails(&broker.load("--to log --group log"), 1, "give --results alone");
     }
     assert_fails(&managed.load(&format!("{results} by-policy")), 1, "its alternate exchange `rest`");
+    // AMQP shows neither the policy nor the bindings.
+    assert_fails(&plain.load(&format!("{results} by-policy")), 1, "add `?management=");
+    assert_fails(&plain.load(&format!("{results} events --results-key bill.new")), 1, "add `?management=");
+    assert_fails(&plain.load("--to carts --group carts --dead-letters by-policy"), 1, "give --dead-letters its queue");
+    owner.bind("events", "q/log", "bill.*");
+    let uncovered = managed.load(&format!("{results} events --results-key refund.new"));
+    assert_fails(&uncovered, 1, "a key that a queue is bound with (its bindings have `bill.*`)");
     let mut carts = plain.watch(&named("carts"), "carts");
     assert_eq!(plain.wait(carts.look()).expect("it answers").lag, Some(0));
 
@@ -225,11 +233,12 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
     let server = plain.address.rsplit(['@', '/']).find(|part| part.contains(':')).expect("a host and a port");
     let app = plain.as_app(&format!("amqp://app:hunter2@{server}"));
     assert_fails(&app.load("--to log --group log"), 1, "give --results alone");
-    let said = text(&app.load(&format!("{results} amq.direct")).stderr);
-    let binds = said.find("binds a temporary queue to the exchange `amq.direct` with the key `#`");
-    assert!(binds.is_some() && binds < said.find("trial 1:"), "{said}");
+    assert_fails(&app.load(&format!("{results} amq.direct")), 1, "back to their publisher");
     let blind = app.read(named("amq.direct"), &named("carts"));
     assert!(app.finish(blind).2.contains("a direct one needs --results-key"));
+
+    // Another queue takes these results. The run sends its load, and nobody answers.
+    assert_exit(&managed.load(&format!("{results} events --results-key bill.new")), 4);
 }
 
 fn notices_limits(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
@@ -311,6 +320,11 @@ fn leaves_without_nacks(owner: &Owner, broker: &Broker<'_>) {
             results.receive(&mut read).await.expect("a result");
             assert_eq!(results.finish(&mut read).await, None);
         }
+        // A run that is killed only loses its connection.
+        for _ in 0..20 {
+            let mut results = service::read(&broker.config, &named("busy")).await.expect("it exists");
+            results.receive(&mut Vec::new()).await.expect("a result");
+        }
     };
     broker.wait(async {
         tokio::select! {
@@ -318,4 +332,21 @@ fn leaves_without_nacks(owner: &Owner, broker: &Broker<'_>) {
             () = reading => {}
         }
     });
+}
+
+fn pushes_nothing_out(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
+    owner.queue("capped", &json!({ "x-max-length": 7 }));
+    owner.exchange("shop", "topic", &json!({}));
+    owner.bind("shop", "q/capped", "cart.*");
+    let hazards = |broker: &Broker<'_>, load: &Load| {
+        broker.wait(service::displacements(&broker.config, load)).expect("it answers").concat()
+    };
+    let five = Load { to: "capped".to_owned(), messages: 5, ..Load::default() };
+    assert_eq!(hazards(plain, &five), "");
+    plain.send(&named("capped"), "", 3);
+    assert_fails(&plain.load("--to capped --group capped"), 1, "3 unread ones and room for 4 more");
+
+    let routed = Load { to: "shop".to_owned(), keys: LoadKeys::Shared, ..five };
+    assert!(hazards(managed, &Load { first_key: "cart.new".to_owned(), ..routed.clone() }).contains("`capped`"));
+    assert_eq!(hazards(managed, &Load { first_key: "bill.new".to_owned(), ..routed }), "");
 }

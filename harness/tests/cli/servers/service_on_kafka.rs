@@ -228,6 +228,29 @@ impl Kafka<'_> {
         assert!(state.other_partitions.iter().all(|one| one.topic == STAGE), "{state:?}");
     }
 
+    fn pushes_nothing_out(&self) {
+        let limits = json!({ "cleanup.policy": "compact,delete", "retention.bytes": "1000" });
+        self.fill("latest", 4, &json!({ "partitions": 1, "topic_settings": limits }));
+        self.commit("reader", "latest", 1);
+        // Ten of these fit.
+        let load = service::Load {
+            to: "latest".to_owned(),
+            group: Some("reader".to_owned()),
+            messages: 7,
+            message_bytes: 30,
+            keys: service::LoadKeys::Unique,
+            first_key: String::new(),
+        };
+        let hazards = self.0.runtime.block_on(service::displacements(&self.config(), &load));
+        assert_eq!(hazards.expect("it answers").concat(), "");
+
+        let flags = "--to latest --group reader --rate 20/s --duration 1s";
+        let with_ids = self.0.load_service(&format!("{flags} --key {{{{body.cart}}}}"));
+        crate::assert_fails(&with_ids, 1, "`retention.bytes` of 1000. It has 3 unread");
+        assert!(!crate::text(&with_ids.stderr).contains("is compacted"));
+        crate::assert_fails(&self.0.load_service(&format!("{flags} --key alice")), 1, "is compacted");
+    }
+
     fn refuses_groups_without_offsets(&self) {
         let refusal = |group| self.watch("input", group).err().expect("it is refused").to_string();
         self.join("workers", "connect", "input");
@@ -253,6 +276,7 @@ impl Host {
         kafka.follows_a_topic_that_grows();
         kafka.sees_what_members_read();
         kafka.refuses_groups_without_offsets();
+        kafka.pushes_nothing_out();
     }
 }
 

@@ -6,7 +6,7 @@ use async_nats::{Client, HeaderMap};
 use futures_util::StreamExt as _;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::{Message, MessageId};
-use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Results, Sight};
+use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Load, Results, Sight};
 use queuebench_queue::{Durability, Outcome, Producer, QueueConfig, QueueError};
 use serde_json::{Value, json};
 
@@ -109,6 +109,32 @@ impl Nats {
 
     async fn watch(&self, subject: &str, group: &str) -> Result<Box<dyn Group>, QueueError> {
         service::watch(&self.config, &named(subject), group).await
+    }
+
+    async fn displacements(&self, subject: &str, messages: u64) -> String {
+        let load = Load { to: subject.to_owned(), messages, message_bytes: 100, ..Load::default() };
+        service::displacements(&self.config, &load).await.expect("it answers").concat()
+    }
+
+    async fn pushes_out_only_what_is_acknowledged(&self) {
+        self.stream("RING", json!({ "subjects": ["ring"], "max_msgs": 3 })).await;
+        self.consumer("RING", json!({ "ack_policy": "explicit" })).await;
+        for _ in 0..3 {
+            self.result("ring", None, "order".to_owned()).await;
+        }
+        self.answer("RING", "+ACK").await;
+        self.answer("RING", "+ACK").await;
+        assert_eq!(self.displacements("ring", 2).await, "");
+        let hazard = self.displacements("ring", 3).await;
+        assert!(hazard.contains("`max_msgs` of 3. It has 1 unread"), "{hazard}");
+
+        self.stream("SMALL", json!({ "subjects": ["small"], "max_bytes": 1_000 })).await;
+        assert_eq!(self.displacements("small", 5).await, "");
+        assert!(self.displacements("small", 10).await.contains("`max_bytes`"));
+        let refusing = json!({ "subjects": ["firm"], "max_msgs": 3, "max_msgs_per_subject": 9, "discard": "new" });
+        self.stream("FIRM", refusing).await;
+        assert_eq!(self.displacements("firm", 9).await, "");
+        assert!(self.displacements("firm", 10).await.contains("`max_msgs_per_subject`"));
     }
 
     async fn leaves_out_the_servers_copies(&self) {
@@ -250,6 +276,7 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
         nats.notices_a_consumer_that_gives_up().await;
         nats.watches_a_mirror_and_no_other_copy().await;
         nats.reports_duplicates().await;
+        nats.pushes_out_only_what_is_acknowledged().await;
     });
 
     // Without the right to ask about streams, only the first acknowledgement shows that the consumer reads another.
