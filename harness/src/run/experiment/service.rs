@@ -261,7 +261,7 @@ fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
             let key = config.results_key.as_deref().unwrap_or(ALL_KEYS);
             lines.push(format!(
                 "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`."
-                ));
+            ));
         }
     }
     if !config.expect.is_empty() {

@@ -141,7 +141,11 @@ fn a_guest_of_redis_does_no_harm() {
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
     assert_fails(&host.run("stream = 'orders'\ntrim = true", "--allow-harm"), 1, "would remove");
     host.tell("XADD played MAXLEN 0 * payload none");
-    assert_fails(&host.run("stream = 'played'\ntrim = true", ""), 1, "would remove the messages that others add");
+    assert_fails(
+        &host.run("stream = 'played'\ntrim = true", ""),
+        1,
+        "would remove the messages that others add",
+    );
     // The client of a stream that the run creates trims it after a second.
     assert_exit(&host.load("stream = 'played'", "duration = '1500ms'", ""), 0);
     assert!(host.tell("XLEN played").starts_with(":150\r"), "{}", host.tell("XLEN played"));

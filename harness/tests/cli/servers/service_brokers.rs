@@ -219,7 +219,11 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
     // AMQP shows neither the policy nor the bindings.
     assert_fails(&plain.load(&format!("{results} by-policy")), 1, "add `?management=");
     assert_fails(&plain.load(&format!("{results} events --results-key bill.new")), 1, "add `?management=");
-    assert_fails(&plain.load("--to carts --group carts --dead-letters by-policy"), 1, "give --dead-letters its queue");
+    assert_fails(
+        &plain.load("--to carts --group carts --dead-letters by-policy"),
+        1,
+        "give --dead-letters its queue",
+    );
     owner.bind("events", "q/log", "bill.*");
     let uncovered = managed.load(&format!("{results} events --results-key refund.new"));
     assert_fails(&uncovered, 1, "a key that a queue is bound with (its bindings have `bill.*`)");
@@ -347,6 +351,8 @@ fn pushes_nothing_out(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
     assert_fails(&plain.load("--to capped --group capped"), 1, "3 unread ones and room for 4 more");
 
     let routed = Load { to: "shop".to_owned(), keys: LoadKeys::Shared, ..five };
-    assert!(hazards(managed, &Load { first_key: "cart.new".to_owned(), ..routed.clone() }).contains("`capped`"));
+    assert!(
+        hazards(managed, &Load { first_key: "cart.new".to_owned(), ..routed.clone() }).contains("`capped`")
+    );
     assert_eq!(hazards(managed, &Load { first_key: "bill.new".to_owned(), ..routed }), "");
 }

@@ -131,7 +131,8 @@ impl Nats {
         self.stream("SMALL", json!({ "subjects": ["small"], "max_bytes": 1_000 })).await;
         assert_eq!(self.displacements("small", 5).await, "");
         assert!(self.displacements("small", 10).await.contains("`max_bytes`"));
-        let refusing = json!({ "subjects": ["firm"], "max_msgs": 3, "max_msgs_per_subject": 9, "discard": "new" });
+        let refusing =
+            json!({ "subjects": ["firm"], "max_msgs": 3, "max_msgs_per_subject": 9, "discard": "new" });
         self.stream("FIRM", refusing).await;
         assert_eq!(self.displacements("firm", 9).await, "");
         assert!(self.displacements("firm", 10).await.contains("`max_msgs_per_subject`"));

@@ -27,6 +27,7 @@ use crate::description::service::{NAME, ServiceConfig};
 use crate::plan::Shard;
 use crate::profile::{MessageSet, Profile, Values, uuid_of};
 
+mod displacement;
 mod fields;
 mod ids;
 mod matching;
@@ -112,6 +113,11 @@ impl Service {
         let messages = profile.read_messages(source)?;
         let to = config.destination(messages.has_keys() || profile.workload.has_keys());
         let queue = service::attach(broker, &to).await?;
+        // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
+        if !config.allow_harm {
+            let hazards = config.displacements(broker, profile).await?;
+            anyhow::ensure!(hazards.is_empty(), "{}; --allow-harm runs it anyway", hazards.join("; "));
+        }
         let (observers, warnings) = Observers::open(config, broker, &to).await?;
         let group = observers.groups.as_ref().map(|(groups, first)| (groups.sight(), first, observers.way()));
         let ids = Ids::new(trial_id, profile.workload.all_producers(), shard);

@@ -27,7 +27,7 @@ impl ServiceConfig {
         };
         // Each phase of a service's load has a rate.
         let messages: f64 = profile.phases.iter().filter_map(|phase| profile.planned_messages(phase)).sum();
-        #[allow(clippy::cast_possible_truncation, reason = "a whole number, and the cast saturates")]
+        #[expect(clippy::cast_possible_truncation, reason = "a whole number, and the cast saturates")]
         let messages = messages.ceil() as u64;
         let load = Load {
             to: self.to.clone(),
