@@ -43,7 +43,7 @@ def server(name: str) -> Iterator[str]:
     command = [QUEUEBENCH, "up", name, "--via", "native"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
         try:
-            found = re.search(r"\S*127\.0\.0\.1:\d+", process.stdout.readline() if process.stdout else "")
+            found = re.search(r"\S*127\.0\.0\.1:\d+\S*", process.stdout.readline() if process.stdout else "")
             if not found:
                 sys.exit(f"error: {name} did not start")
             yield f"{name}={found[0]}"

@@ -14,8 +14,8 @@ until [[ -s $work/address ]]; do
     kill -0 $server
     sleep 0.2
 done
-read -r _ address <"$work/address"
-export PGHOST=${address%:*} PGPORT=${address##*:} PGUSER=postgres PGDATABASE=postgres
+[[ $(<"$work/address") =~ //postgres:(.*)@(.*):([0-9]+)/ ]]
+export PGPASSWORD=${BASH_REMATCH[1]} PGHOST=${BASH_REMATCH[2]} PGPORT=${BASH_REMATCH[3]} PGUSER=postgres PGDATABASE=postgres
 
 psql -q -o /dev/null -c "SELECT pgmq.create('bench')" \
     -c 'CREATE TABLE bench (seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, payload bytea)'

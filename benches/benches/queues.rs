@@ -23,7 +23,7 @@ use queuebench_queue::{
     Acknowledge, AnyQueue, CompositeConfig, Delivery as _, Durability, Outcome, Producer, Queue, QueueConfig,
     SubscribeOptions, Subscriber as _,
 };
-use queuebench_testcontainers::{Running, StartOptions, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, start};
 use tokio::time::timeout;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -52,7 +52,12 @@ struct Subject {
 /// The settings of a temporary queue. `None` if there is no such backend.
 fn fresh_config(backend: &str, address: &str) -> Option<QueueConfig> {
     let spec = QueueSpec::new("bench", address);
-    QueueConfig::fresh(backend, &QueueSpec { in_flight: BATCH, durability: Durability::ProcessCrash, ..spec })
+    let spec = QueueSpec { in_flight: BATCH, durability: Durability::ProcessCrash, ..spec };
+    let mut config = serde_json::to_value(QueueConfig::fresh(backend, &spec)?).ok()?;
+    if let Ok(server) = backend.parse::<Server>() {
+        QueueConfig::admit(backend, &mut config[backend], &server.credentials());
+    }
+    serde_json::from_value(config).ok()
 }
 
 impl Subject {

@@ -73,9 +73,10 @@ def _run(scenario: Scenario, program: Program, shared: list[str], outcome: Outco
     relay, harm, tampering = None, scenario.planted, scenario.tampering
     with ExitStack() as stack:
         if tampering:
-            port = stack.enter_context(program.server(scenario.subject))
+            address, port = stack.enter_context(program.server(scenario.subject))
             relay = stack.enter_context(relay_to(port, tampering))
-            shared = [*shared, "--at", f"{scenario.subject}=127.0.0.1:{relay.server_address[1]}"]
+            relayed = address.replace(f"127.0.0.1:{port}", f"127.0.0.1:{relay.server_address[1]}")
+            shared = [*shared, "--at", f"{scenario.subject}={relayed}"]
             if scenario.flags:
                 outcome.findings += twins.compare(scenario, program, relay, shared)
                 return

@@ -60,14 +60,14 @@ class Program:
         return Result(process.returncode, stdout.read_text(), stderr.read_text(), was_interrupted, runs)
 
     @contextmanager
-    def server(self, backend: str) -> Iterator[int]:
-        """Starts a server, and yields its port on loopback."""
+    def server(self, backend: str) -> Iterator[tuple[str, int]]:
+        """Starts a server, and yields its address with any log-in, and its port on loopback."""
         with self._start(["up", backend, "--via", "native"]) as (process, stdout, stderr):
             _until(lambda: process.poll() is not None or "\n" in stdout.read_text(), _DEADLINE_S)
-            address = re.search(r"127\.0\.0\.1:(\d+)", stdout.read_text())
+            address = re.search(r"\S*127\.0\.0\.1:(\d+)\S*", stdout.read_text())
             if not address:
                 raise Finding(f"{backend} did not start: {stderr.read_text()}")
-            yield int(address[1])
+            yield address[0], int(address[1])
 
     def clean_up(self) -> list[str]:
         """Kills the processes that stayed behind. Returns them as findings, with panics and temporary files."""

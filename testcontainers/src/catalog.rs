@@ -3,7 +3,7 @@
 use queuebench_os::{LinuxOnly, NeedsLinux};
 use queuebench_queue::Durability;
 
-use crate::request::{Server, ServerSetup};
+use crate::request::{Credentials, Server, ServerSetup};
 
 mod program;
 mod release;
@@ -20,14 +20,23 @@ impl Server {
         self.recipe().address_variable()
     }
 
-    /// The address of a server that this crate started, as its usual clients want it: with a scheme and the login.
-    pub fn url(self, address: &str) -> String {
-        self.recipe().url(address).unwrap_or_else(|| format!("{self}://{address}"))
+    /// What a client adds to its default settings to get into the servers of this kind that this process starts.
+    pub fn credentials(self) -> Credentials {
+        self.recipe().credentials()
     }
 
-    /// As [`url`](Self::url), or the address alone if the server's clients take no scheme.
+    /// The address of a server that this crate started, as its usual clients want it: with a scheme and the login.
+    /// `password` is that of the [`credentials`](Self::credentials) in the process that started it.
+    pub fn url(self, address: &str, password: Option<&str>) -> String {
+        self.recipe().url(address, password).unwrap_or_else(|| format!("{self}://{address}"))
+    }
+
+    /// The [`url`](Self::url) of a server that this process started, or the address alone if its clients take no scheme.
     pub fn client_url(self, address: &str) -> String {
-        if self.recipe().has_url_scheme() { self.url(address) } else { address.to_owned() }
+        if !self.recipe().has_url_scheme() {
+            return address.to_owned();
+        }
+        self.url(address, self.credentials().password.as_deref())
     }
 
     /// Whether several of them form a cluster, which [`start_cluster`](crate::start_cluster) starts.
@@ -94,12 +103,12 @@ mod tests {
     fn a_url_has_the_scheme_and_login_of_the_usual_clients() {
         for (server, url) in [
             ("redis", "redis://host:1"),
-            ("postgres", "postgresql://postgres@host:1/postgres?sslmode=disable"),
+            ("postgres", "postgresql://postgres:word@host:1/postgres?sslmode=disable"),
             ("rabbitmq", "amqp://guest:guest@host:1"),
             ("etcd", "http://host:1"),
             ("kv", "http://host:1"),
         ] {
-            assert_eq!(Server::named(server).url("host:1"), url);
+            assert_eq!(Server::named(server).url("host:1", Some("word")), url);
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::recipe::probe::{NotReady, Ready, Target};
 use crate::recipe::releases::Releases;
 use crate::recipe::setup::dialect::Dialect;
 use crate::recipe::upgrade::{Attempt, Change, UpgradeRules};
-use crate::request::{External, StartError, StartOptions};
+use crate::request::{Credentials, External, StartError, StartOptions};
 
 mod endpoint;
 mod layout;
@@ -69,8 +69,13 @@ pub(crate) trait Recipe: Sync {
     }
 
     /// See [`Server::url`](crate::Server::url). `None` if the server's name is the scheme, and it wants no login.
-    fn url(&self, _address: &str) -> Option<String> {
+    fn url(&self, _address: &str, _password: Option<&str>) -> Option<String> {
         None
+    }
+
+    /// See [`Server::credentials`](crate::Server::credentials).
+    fn credentials(&self) -> Credentials {
+        Credentials::default()
     }
 
     /// Whether its usual clients take a scheme before the address.

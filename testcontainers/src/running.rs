@@ -12,7 +12,7 @@ use queuebench_faults::Disk;
 
 use crate::machine::{Cores, show_logs_if_panicking};
 use crate::recipe::{Endpoint, ProcessorQueue};
-use crate::request::{External, FaultError, Provisioner, Server};
+use crate::request::{Credentials, External, FaultError, Provisioner, Server};
 use crate::ways::docker::DockerServer;
 use crate::ways::{Ending, NativeServer, ServerInfo};
 
@@ -125,6 +125,20 @@ impl Running {
     /// Where clients connect: `host:port`, on loopback unless external. It survives a restart.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// What `--at` needs to reach it: the address, or the URL if we have given the server a password.
+    pub fn address_with_login(&self) -> String {
+        let has_our_password = self.external_access().is_none() && self.credentials().password.is_some();
+        if has_our_password { self.backend.client_url(&self.address) } else { self.address.clone() }
+    }
+
+    /// What a client adds to its default settings to get in.
+    pub fn credentials(&self) -> Credentials {
+        match self.external_access() {
+            Some(external) => external.credentials.clone(),
+            None => self.backend.credentials(),
+        }
     }
 
     /// Where local load connects: like [`Running::address`], but bypassing the engine's proxy if that address is a

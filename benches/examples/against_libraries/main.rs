@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! cargo run --release --example against_libraries -- http
-//! cargo queuebench up postgres     # prints the address
-//! cargo run --release --example against_libraries -- postgres 127.0.0.1:5432
+//! cargo queuebench up postgres     # prints the address and the password
+//! POSTGRES_PASSWORD=… cargo run --release --example against_libraries -- postgres 127.0.0.1:5432
 //! ```
 //!
 //! Ours is the whole client. The library's side is only a loop over its calls, without timeouts, reconnection or

@@ -14,7 +14,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::message::Message;
-use queuebench_queue::postgres::Postgres;
+use queuebench_queue::postgres::{Postgres, PostgresConfig, Secret};
 use queuebench_queue::{
     Acknowledge, Completions, Delivery, Durability, Outcome, Publisher as _, Queue, SubscribeOptions,
     Subscriber, Token,
@@ -30,12 +30,20 @@ use super::{Contender, Tally, sent_ns};
 pub(super) const BATCH: usize = 500;
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
+fn password() -> String {
+    std::env::var("POSTGRES_PASSWORD").unwrap_or_default()
+}
+
 /// Creates a table for one trial. Returns the queue and the table's name.
 async fn open_queue(address: &str) -> Result<(Postgres, String)> {
     let table = format!("against_libraries_{}", std::process::id());
     let spec =
         QueueSpec { in_flight: BATCH, durability: Durability::Volatile, ..QueueSpec::new(&table, address) };
-    let queue = Postgres::connect(Postgres::fresh(&spec)).await?;
+    let queue = Postgres::connect(PostgresConfig {
+        password: Some(Secret::new(password())),
+        ..Postgres::fresh(&spec)
+    })
+    .await?;
     Ok((queue, table))
 }
 
@@ -141,7 +149,8 @@ impl Session {
     async fn open(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let (client, mut connection) = Config::new().user("postgres").connect_raw(stream, NoTls).await?;
+        let (client, mut connection) =
+            Config::new().user("postgres").password(password()).connect_raw(stream, NoTls).await?;
         let notified = Arc::new(Notify::new());
         let session = Self { client, notified: Arc::clone(&notified) };
         // It ends when the client is dropped. A broken connection fails the client's next statement.

@@ -10,6 +10,7 @@ use queuebench_queue::message::Message;
 use queuebench_queue::{
     Acknowledge, Delivery, Durability, Publisher as _, Queue, SubscribeOptions, Subscriber as _, Token,
 };
+use queuebench_testcontainers::External;
 use tokio::time::timeout;
 
 use super::BoxError;
@@ -28,8 +29,12 @@ pub(super) fn publish_and_drain<C: Client>(
         durability: Durability::ProcessCrash,
         ..QueueSpec::new("against-library", address)
     };
+    let mut settings = serde_json::to_value(C::fresh(&spec))?;
+    if let Some(external) = External::at_for(C::NAME.parse()?, address) {
+        C::admit(&mut settings, &external.credentials);
+    }
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let queue = C::connect(C::fresh(&spec)).await?;
+        let queue = C::connect(serde_json::from_value(settings)?).await?;
         let done = timeout(DEADLINE, load(&queue, size, batches, batch)).await;
         queue.close(DEADLINE).await?;
         queue.remove().await?;

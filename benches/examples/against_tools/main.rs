@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The cases are `nats`, `nats-live`, `nats-paced`, `kafka`, `kafka-paced`, `redis`, `postgres`, `rabbitmq` and `rabbitmq-go`.
-//! Each module names the tools that it needs.
+//! Each module names the tools that it needs. For PostgreSQL, put the password that `up` prints into `POSTGRES_PASSWORD`.
 //!
 //! Ours is a whole `queuebench run` with ledger and recorder, so every message is stamped,
 //! checksummed and accounted for. A round in which ours lost a message fails.
@@ -173,6 +173,9 @@ duration = "1s"
 fn tool(program: &str) -> Command {
     let mut command = Command::new("timeout");
     command.args(["120", program]);
+    if let Some(password) = std::env::var_os("POSTGRES_PASSWORD") {
+        command.env("PGPASSWORD", password);
+    }
     command
 }
 
@@ -181,7 +184,9 @@ fn output_of(command: &mut Command) -> Result<String, BoxError> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
-        return Err(format!("{command:?}: {}\n{printed}", output.status).into());
+        return Err(
+            format!("{:?}: {}\n{printed}", command.get_args().collect::<Vec<_>>(), output.status).into()
+        );
     }
     Ok(printed.into_owned())
 }

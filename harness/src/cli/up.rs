@@ -1,4 +1,4 @@
-//! `queuebench up`: runs one system's servers until Ctrl-C.
+//! `queuebench up`: runs one system's servers until Ctrl-C. It prints what `--at` needs to reach each.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -154,7 +154,7 @@ impl Up {
             match started {
                 Ok(server) => {
                     step.done(&server_line(&server));
-                    print(&format!("{} {}", backend.name(), server.address()));
+                    print(&format!("{} {}", backend.name(), server.address_with_login()));
                     running.push(server);
                 }
                 Err(error) => {

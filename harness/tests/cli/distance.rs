@@ -23,6 +23,8 @@ const CLIENTS: [&str; 2] = ["tuned", "stock"];
 /// A server that `queuebench up` runs.
 struct Idle {
     name: &'static str,
+    /// As `up` prints it.
+    address: String,
     port: u16,
     process: Child,
     _dir: TempDir,
@@ -35,11 +37,12 @@ impl Idle {
         let mut process = start(dir.path(), &words(&format!("up {name} --via native --data-dir . {flags}")));
         let mut line = String::new();
         BufReader::new(process.stdout.as_mut().expect("it is piped")).read_line(&mut line).expect("a line");
-        let port = line.trim().rsplit(':').next().and_then(|port| port.parse().ok());
+        let address = line.trim().rsplit(' ').next().unwrap_or_default().to_owned();
+        let port = address.rsplit(':').next().and_then(|rest| rest.split('/').next()?.parse().ok());
         let Some(port) = port else {
             panic!("{name} did not start: {}", text(&process.wait_with_output().expect("it ends").stderr));
         };
-        Self { name, port, process, _dir: dir }
+        Self { name, address, port, process, _dir: dir }
     }
 }
 
@@ -109,7 +112,9 @@ impl Case {
         let mut relays = Vec::new();
         for server in servers {
             let relay = Relay::to(server.port, Duration::from_millis(self.round_trip_ms.into()));
-            line.push_str(&format!(" --at {}=127.0.0.1:{}", server.name, relay.port));
+            let address =
+                server.address.replace(&format!(".1:{}", server.port), &format!(".1:{}", relay.port));
+            line.push_str(&format!(" --at {}={address}", server.name));
             relays.push(relay);
         }
         let run = queuebench(dir.path(), &words(&line));

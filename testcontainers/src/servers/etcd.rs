@@ -62,7 +62,7 @@ impl Recipe for Etcd {
         external::read_address(address).map(drop).map_err(|error| error.to_string())
     }
 
-    fn url(&self, address: &str) -> Option<String> {
+    fn url(&self, address: &str, _: Option<&str>) -> Option<String> {
         Some(format!("http://{address}"))
     }
 

@@ -41,7 +41,7 @@ impl<N: OwnNode> Recipe for N {
         N::ADDRESS_VARIABLE
     }
 
-    fn url(&self, address: &str) -> Option<String> {
+    fn url(&self, address: &str, _: Option<&str>) -> Option<String> {
         Some(format!("http://{address}"))
     }
 

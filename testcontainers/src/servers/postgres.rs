@@ -1,13 +1,16 @@
 //! PostgreSQL: one server, or a primary with synchronous standbys. No standby is promoted when the primary dies.
+//!
+//! Its superuser can run programs with our rights, so every connection needs a password.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::client::{Client as _, QueueSpec};
-use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, inspect, read_address};
+use queuebench_queue::postgres::{Postgres as Queue, PostgresConfig, Secret, inspect, read_address};
 use rustix::process::Signal;
 
 use crate::install::{CondaPackage, Installer, Program};
@@ -20,7 +23,7 @@ use crate::recipe::upgrade::{Attempt, UpgradeRules};
 use crate::recipe::{
     CONDA_IMAGE, CONFIG_DIR, ContainerSpec, DATA_DIR, Endpoint, Layout, Lookup, Readiness, Recipe, Replicas,
 };
-use crate::request::{External, StartError, StartOptions, of_url};
+use crate::request::{Credentials, External, StartError, StartOptions, of_url};
 
 mod dialect;
 pub(crate) mod pgmq;
@@ -44,6 +47,16 @@ const AS_NOBODY: &str = "if tool=$(command -v gosu || command -v su-exec); then 
 /// sorts by code point.
 const STOCK_LOCALE: &str = "$(locale -a 2>/dev/null | grep -iEx -m1 \"en_US.utf-?8\" || echo C.UTF-8)";
 
+/// The superuser's password. One serves all servers of this process, so that replicas, restarts and upgrades share it.
+/// The server's tools get it in their environment, which other users cannot read.
+static PASSWORD: LazyLock<String> = LazyLock::new(|| format!("{:032x}", rand::random::<u128>()));
+
+/// The settings with which our client reaches a server that this process has started.
+fn own_client(address: &str) -> PostgresConfig {
+    let password = Some(Secret::new(PASSWORD.clone()));
+    PostgresConfig { password, ..Queue::fresh(&QueueSpec::new("queuebench", address)) }
+}
+
 /// The server.
 #[derive(Debug)]
 pub(super) struct Postgres;
@@ -51,7 +64,7 @@ pub(super) struct Postgres;
 impl Replicas for Postgres {
     fn in_sync<'a>(&'a self, replicas: &'a [Endpoint]) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let primary = Queue::fresh(&QueueSpec::new("queuebench", replicas[0].address()));
+            let primary = own_client(replicas[0].address());
             let standbys = &inspect(&primary).await.map_err(|error| error.to_string())?["standbys"];
             if standbys.parse() == Ok(replicas.len() - 1) {
                 Ok(())
@@ -104,8 +117,13 @@ impl Recipe for Postgres {
         Some(self)
     }
 
-    fn url(&self, address: &str) -> Option<String> {
-        Some(format!("postgresql://postgres@{address}/postgres?sslmode=disable"))
+    fn url(&self, address: &str, password: Option<&str>) -> Option<String> {
+        let password = password.unwrap_or_default();
+        Some(format!("postgresql://postgres:{password}@{address}/postgres?sslmode=disable"))
+    }
+
+    fn credentials(&self) -> Credentials {
+        Credentials { password: Some(PASSWORD.clone()), ..Credentials::default() }
     }
 
     /// PostgreSQL ships with `fsync = on`, and nobody deploys it without.
@@ -132,7 +150,11 @@ impl Recipe for Postgres {
     /// The server checks `PGDATA` before it reads its configuration. The official image sets it to a folder that only
     /// its entrypoint creates.
     fn environment(&self, layout: &Layout, _: &Path) -> Result<Vec<(&'static str, String)>, StartError> {
-        Ok(vec![("PGDATA", layout.data_dir.clone()), ("LC_ALL", "C".to_owned())])
+        Ok(vec![
+            ("PGDATA", layout.data_dir.clone()),
+            ("LC_ALL", "C".to_owned()),
+            ("PGPASSWORD", PASSWORD.clone()),
+        ])
     }
 
     fn dialect(&self) -> Option<&'static dyn Dialect> {
@@ -246,12 +268,12 @@ impl Recipe for Postgres {
         &[IMAGE, "queuebench/like-postgres:18", CONDA_IMAGE]
     }
 
-    /// The image's own entrypoint wants a password and keeps its data elsewhere.
+    /// The image's own entrypoint trusts local clients and keeps its data elsewhere.
     fn contained(&self, layout: &Layout, _: Option<&Program>) -> ContainerSpec {
         let script = format!(
             "if [ \"$(id -u)\" = 0 ]; then chown -R 65534 $1; {AS_NOBODY}; fi; \
              if ! test -s $1/PG_VERSION; then \
-             $as sh -c '{initialise}' sh $1 && echo 'host all all all trust' >> $1/pg_hba.conf || exit 1; \
+             $as sh -c '{initialise}' sh $1 && echo 'host all all all scram-sha-256' >> $1/pg_hba.conf || exit 1; \
              fi; exec $as postgres --config-file={CONFIG_DIR}/{CONFIG_FILE}",
             initialise = initialise(layout),
         );
@@ -282,8 +304,10 @@ fn initialise(layout: &Layout) -> String {
     let primary = layout.membership.all()[0];
     if *primary == layout.membership.own {
         let locale = if layout.needs.setup.is_stock { STOCK_LOCALE } else { "C" };
+        // `printf` is built into the shell, so no process has the password among its arguments.
         return format!(
-            "initdb --username=postgres --auth=trust --encoding=UTF8 --locale={locale} --no-sync -D \"$1\""
+            "printf %s \"$PGPASSWORD\" | initdb --username=postgres --auth=scram-sha-256 --pwfile=/dev/stdin \
+             --encoding=UTF8 --locale={locale} --no-sync -D \"$1\""
         );
     }
     let from = format!("-d postgres://postgres@{}", primary.address);

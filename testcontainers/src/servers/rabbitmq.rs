@@ -64,7 +64,7 @@ impl Recipe for Rabbitmq {
         read_address(address).map(drop)
     }
 
-    fn url(&self, address: &str) -> Option<String> {
+    fn url(&self, address: &str, _: Option<&str>) -> Option<String> {
         Some(format!("amqp://guest:guest@{address}"))
     }
 

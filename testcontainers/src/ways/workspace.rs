@@ -15,7 +15,7 @@ use crate::machine::orphans::Record;
 use crate::machine::{Ports, Storage, log};
 use crate::recipe::probe::{NotReady, Ready, Target};
 use crate::recipe::{Layout, Membership};
-use crate::request::{Credentials, LogTail, Provisioner, Server, StartError, StartOptions};
+use crate::request::{LogTail, Provisioner, Server, StartError, StartOptions};
 
 /// How long to wait, once a server is ready, for its version to appear in the log.
 const VERSION_LIMIT: Duration = Duration::from_secs(5);
@@ -170,7 +170,7 @@ impl Workspace {
         let target = Target {
             address: &address,
             identity: Some(layout.identity()),
-            credentials: &Credentials::default(),
+            credentials: &self.backend.credentials(),
             kafka_client: None,
         };
         let answer = self.backend.recipe().until_ready(&target, limit.saturating_sub(begin.elapsed())).await;

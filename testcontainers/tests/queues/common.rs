@@ -7,7 +7,7 @@ use std::time::Duration;
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
 use queuebench_queue::{Acknowledge, Credentials, DepthError, Durability, QueueError, SubscribeOptions};
-use queuebench_testcontainers::{Running, StartOptions, Via, start};
+use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,14 +20,21 @@ pub(crate) async fn server(name: &str, durability: Durability) -> Running {
     start(name.parse().unwrap(), options).await.unwrap()
 }
 
+/// The settings of a new queue, with the log-in of the servers that we start.
+pub(crate) fn fresh<C: Client>(spec: &QueueSpec<'_>) -> Value {
+    let mut config = json!(C::fresh(spec));
+    if let Ok(server) = C::NAME.parse::<Server>() {
+        C::admit(&mut config, &server.credentials());
+    }
+    config
+}
+
 /// Opens a new queue with `settings` over the defaults.
 pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C, QueueError> {
     static OPENED: AtomicUsize = AtomicUsize::new(0);
     let name = format!("queue-{}", OPENED.fetch_add(1, Ordering::Relaxed));
-    let mut config = json!(C::fresh(&QueueSpec {
-        durability: Durability::ProcessCrash,
-        ..QueueSpec::new(&name, address)
-    }));
+    let mut config =
+        fresh::<C>(&QueueSpec { durability: Durability::ProcessCrash, ..QueueSpec::new(&name, address) });
     for (key, value) in settings.as_object().unwrap().clone() {
         config[key] = value;
     }

@@ -45,8 +45,9 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
     let file = tempfile::NamedTempFile::new().unwrap();
     // With one session, every client inherits what another leaves.
     let config = format!(
-        "[databases]\npostgres = user=postgres host={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
+        "[databases]\npostgres = user=postgres password={} host={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
          unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 1\nmax_client_conn = 500\n{}",
+        server.credentials().password.unwrap(),
         server.address().replace(':', " port="),
         pool.port(),
         if rustix::process::geteuid().is_root() { "user = nobody\n" } else { "" },
@@ -69,7 +70,8 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
 
     let settings = "current_setting('transaction_isolation') || ' ' || current_setting('synchronous_commit')";
     for (address, is_pooled) in [(pool.as_str(), true), (server.address(), false)] {
-        assert_eq!(findings(address).await.cautions.concat().contains("pooler"), is_pooled);
+        let url = server.backend().client_url(address);
+        assert_eq!(findings(&url).await.cautions.concat().contains("pooler"), is_pooled);
         let queue =
             open::<Postgres>(address, &json!({ "table": "t", "durability": "volatile" })).await.unwrap();
         client.batch_execute(&format!("ALTER TABLE t ADD seen text DEFAULT {settings}")).await.unwrap();

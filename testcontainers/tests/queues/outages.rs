@@ -17,6 +17,8 @@ use queuebench_queue::{kafka::Kafka, nats::Nats, postgres::Postgres, rabbitmq::R
 use queuebench_testcontainers::{Cluster, StartOptions, Via, start_cluster};
 use tokio::time::{Instant, interval, timeout};
 
+use crate::common::fresh;
+
 /// How long a member stays down at most.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A connected client needs a timeout to learn that a server is frozen. A fresh one is told which to avoid.
@@ -132,7 +134,7 @@ async fn each_member<C: Client>(allowed: Duration) -> Vec<String> {
 async fn open<C: Client>(cluster: &Cluster, name: &str, members: impl Iterator<Item = usize>) -> Option<C> {
     let address = members.map(|member| cluster.members()[member].address()).collect::<Vec<_>>().join(",");
     let spec = QueueSpec { durability: Durability::NodeLoss, replicas: 3, ..QueueSpec::new(name, &address) };
-    C::connect(C::fresh(&spec)).await.ok()
+    C::connect(serde_json::from_value(fresh::<C>(&spec)).unwrap()).await.ok()
 }
 
 /// Starts an attempt after each `pause`, without waiting for earlier ones, until one succeeds.

@@ -90,6 +90,11 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
 async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
     let server = server("postgres", Durability::ProcessCrash).await;
     let client = administrator(&server).await;
+    let methods = client.query("SELECT DISTINCT auth_method FROM pg_hba_file_rules", &[]).await.unwrap();
+    let methods: Vec<&str> = methods.iter().map(|row| row.get(0)).collect();
+    assert_eq!(methods, ["scram-sha-256"], "we start it closed, also on a socket and for replication");
+    let password = server.credentials().password.unwrap();
+    assert!(!format!("{:?}", server.facts()).contains(&password), "the record has these facts");
     let file: String = client.query_one("SHOW hba_file", &[]).await.unwrap().get(0);
     let users =
         [("plain", "password", "md5"), ("old", "md5", "md5"), ("new", "scram-sha-256", "scram-sha-256")];
@@ -107,7 +112,7 @@ async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
         let opened = open::<Postgres>(server.address(), &json!({ "user": user, "password": password })).await;
         opened.map(drop).map_err(|error| error.to_string())
     };
-    let reloaded = async { while log_in("postgres", None).await.is_ok() {} };
+    let reloaded = async { while log_in("postgres", Some(&password)).await.is_ok() {} };
     tokio::time::timeout(PATIENCE, reloaded).await.expect("the server reads its new rules");
 
     for (user, ..) in users {
@@ -145,7 +150,7 @@ async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
 
 /// A client that is not ours.
 pub(crate) async fn administrator(server: &Running) -> tokio_postgres::Client {
-    let url = format!("postgres://postgres@{}/postgres", server.address());
+    let url = server.address_with_login();
     let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);
     client

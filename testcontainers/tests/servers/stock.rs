@@ -9,7 +9,7 @@ use crate::common::{STOP, options};
 
 /// The first two columns of each row.
 async fn query(server: &Running, sql: &str) -> BTreeMap<String, String> {
-    let url = format!("postgresql://postgres@{}/postgres", server.address());
+    let url = server.address_with_login();
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();
     tokio::spawn(connection);
     let pair = |message| match message {

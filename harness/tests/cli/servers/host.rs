@@ -54,7 +54,7 @@ impl Host {
         }
         let server = runtime.block_on(queuebench_testcontainers::start(kind, options)).expect("it starts");
         Self {
-            address: server.address().to_owned(),
+            address: server.address_with_login(),
             listing: server.address().to_owned(),
             server,
             dir,
@@ -106,6 +106,7 @@ impl Host {
         let backend = self.server.backend().name();
         let spec = QueueSpec { durability: Durability::ProcessCrash, ..QueueSpec::new(name, &self.listing) };
         let mut config = json!(QueueConfig::fresh(backend, &spec));
+        QueueConfig::admit(backend, &mut config[backend], &self.server.credentials());
         config[backend]
             .as_object_mut()
             .expect("settings")

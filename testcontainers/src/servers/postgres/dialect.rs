@@ -1,8 +1,7 @@
 //! `postgresql.conf`.
 
 use queuebench_queue::Durability;
-use queuebench_queue::client::{Client as _, QueueSpec};
-use queuebench_queue::postgres::{Postgres as Queue, read_settings};
+use queuebench_queue::postgres::read_settings;
 
 use crate::recipe::Endpoint;
 use crate::recipe::setup::dialect::{
@@ -126,7 +125,7 @@ impl Dialect for Postgres {
     }
 
     fn read_back<'a>(&self, server: &'a Endpoint, keys: &'a [&'a str]) -> Option<ReadBack<'a>> {
-        let config = Queue::fresh(&QueueSpec::new("queuebench", server.address()));
+        let config = super::own_client(server.address());
         Some(Box::pin(async move { read_settings(&config, keys).await.map_err(|error| error.to_string()) }))
     }
 

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_queue::client::{Client as _, QueueSpec};
-use queuebench_queue::postgres::{self, Postgres};
+use queuebench_queue::postgres;
 use sha2::{Digest as _, Sha256};
 
 use crate::install::{Availability, Program, once, tool};
@@ -38,7 +37,7 @@ pub(crate) fn install<'a>(
             None if is_pinned(EMBEDDED) => (EMBEDDED.to_owned(), VERSION),
             None => (read_pinned(&fetch(options).await?)?, VERSION),
         };
-        let config = Postgres::fresh(&QueueSpec::new("queuebench", address));
+        let config = super::own_client(address);
         postgres::install_pgmq(&config, &script, version).await.map_err(|error| StartError::Unsuitable {
             backend: Server::named("postgres"),
             address: address.to_owned(),

@@ -5,6 +5,7 @@ use tokio_postgres::{Error, NoTls};
 
 use crate::recipe::Endpoint;
 use crate::recipe::upgrade::{Rule, UpgradeRules, Verdict};
+use crate::request::Server;
 
 const GUIDE: &str = "https://www.postgresql.org/docs/current/upgrading.html";
 
@@ -29,7 +30,7 @@ pub(super) async fn write_lasting_files(members: &[Endpoint]) -> Result<(), Stri
 }
 
 async fn checkpoint(address: &str) -> Result<(), Error> {
-    let url = format!("postgresql://postgres@{address}/postgres");
+    let url = Server::named("postgres").client_url(address);
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await?;
     // The connection ends when the client is dropped.
     let requests = async move {

@@ -24,6 +24,7 @@ async fn server_with_pgmq() -> Running {
 
 fn config(server: &Running, mut settings: Value) -> QueueConfig {
     settings["address"] = server.address().into();
+    settings["password"] = server.credentials().password.into();
     serde_json::from_value(json!({ "postgres": settings })).unwrap()
 }
 
@@ -140,7 +141,7 @@ async fn a_busy_consumer_leaves_new_rows_to_others_and_prefetches_from_a_backlog
 #[ignore = "needs PostgreSQL"]
 async fn publishers_notify_unless_consumers_poll() {
     let server = server("postgres", Durability::ProcessCrash).await;
-    let url = format!("postgres://postgres@{}/postgres", server.address());
+    let url = server.address_with_login();
     for client in ["tuned", "stock"] {
         let (listener, mut connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
         let first = tokio::spawn(std::future::poll_fn(move |context| connection.poll_message(context)));

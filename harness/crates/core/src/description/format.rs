@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use queuebench_queue::QueueConfig;
 use queuebench_queue::composite::Strategy;
+use queuebench_queue::nats::Secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -32,6 +33,7 @@ struct Beside {
     access: StoreAccess,
     queue: String,
     address: String,
+    password: Option<Secret>,
     logs: Option<PathBuf>,
 }
 
@@ -69,8 +71,9 @@ impl ClientSettings {
             return Ok(Self::Function);
         }
         if let Some(table) = json.get(program::NAME) {
-            let Beside { queue, address, logs, .. } = Beside::deserialize(json)?;
-            let config = ProgramConfig { queue, address, logs, ..ProgramConfig::deserialize(table)? };
+            let Beside { queue, address, password, logs, .. } = Beside::deserialize(json)?;
+            let config =
+                ProgramConfig { queue, address, password, logs, ..ProgramConfig::deserialize(table)? };
             return Ok(Self::Program(Box::new(config)));
         }
         Self::queue_from_json(json)
@@ -107,6 +110,9 @@ impl ClientSettings {
             Self::Program(config) => {
                 let mut json =
                     json!({ program::NAME: config, "queue": config.queue, "address": config.address });
+                if let Some(password) = config.password() {
+                    json["password"] = json!(password);
+                }
                 if let Some(logs) = config.logs.as_deref().and_then(Path::to_str) {
                     json["logs"] = json!(logs);
                 }

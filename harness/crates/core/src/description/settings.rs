@@ -183,10 +183,8 @@ fn configure_built_in_queue(
 
     for running in &endpoints.running {
         let backend = running.backend().name();
-        if let Some(external) = running.external_access()
-            && let Some(settings) = json.get_mut(backend)
-        {
-            QueueConfig::admit(backend, settings, &external.credentials);
+        if let Some(settings) = json.get_mut(backend) {
+            QueueConfig::admit(backend, settings, &running.credentials());
         }
     }
     // Find invalid settings before any server starts.

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_queue::client::QueueSpec;
-use queuebench_queue::{DeliveryPromise, Durability, QueueConfig};
+use queuebench_queue::nats::Secret;
+use queuebench_queue::{Credentials, DeliveryPromise, Durability, QueueConfig};
 use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -40,11 +41,13 @@ pub struct ProgramConfig {
     pub(crate) answer_timeout: Span,
     /// How long a worker may take to leave after SIGTERM. Default `30s`.
     pub(crate) stop_timeout: Span,
-    /// The run chooses the next three. They are beside the table in JSON, so that a profile cannot set them.
+    /// The run chooses the next four. They are beside the table in JSON, so that a profile cannot set them.
     #[serde(skip)]
     pub queue: String,
     #[serde(skip)]
     pub(crate) address: String,
+    #[serde(skip)]
+    pub(crate) password: Option<Secret>,
     #[serde(skip)]
     pub logs: Option<PathBuf>,
 }
@@ -62,7 +65,17 @@ impl ProgramConfig {
             replicas: self.address.split(',').count().try_into().ok()?,
             ..QueueSpec::new(&name, &self.address)
         };
-        QueueConfig::fresh(self.server()?.name(), &spec)
+        let backend = self.server()?.name();
+        let mut queue = json!(QueueConfig::fresh(backend, &spec)?);
+        let credentials =
+            Credentials { password: self.password().map(str::to_owned), ..Credentials::default() };
+        QueueConfig::admit(backend, &mut queue[backend], &credentials);
+        serde_json::from_value(queue).ok()
+    }
+
+    /// The password that the run has given the server.
+    pub(crate) fn password(&self) -> Option<&str> {
+        self.password.as_ref().map(Secret::reveal)
     }
 
     /// Whether no client can count the jobs that workers hold, whatever `held` says. AMQP counts only those that are
@@ -86,7 +99,7 @@ impl ProgramConfig {
     /// The first server as its usual clients want it, with the login of the servers that we start.
     pub(crate) fn url(&self) -> String {
         let first = self.address.split(',').next().unwrap_or_default();
-        self.server().map(|server| server.url(first)).unwrap_or_default()
+        self.server().map(|server| server.url(first, self.password())).unwrap_or_default()
     }
 }
 
@@ -149,6 +162,8 @@ pub(in crate::description) fn configure(
     if let Some(&server) = request.backend.server_kinds().first() {
         config.server = Some(server.name().to_owned());
         config.address = endpoints.addresses(server);
+        let running = endpoints.of_kind(server).next();
+        config.password = running.and_then(|running| running.credentials().password).map(Secret::new);
     }
     // Frameworks are strict about names: River takes lower case only, and no two separators in a row.
     let parts: Vec<_> = queue.split('-').filter(|part| !part.is_empty()).collect();
