@@ -11,10 +11,19 @@ use crate::Answer;
 
 /// JetStream's page of the monitoring port at `url`. The server's settings are under `config`.
 pub fn jetstream_page(url: &str, limit: Duration) -> Answer<'_, Value> {
+    page(url, "/jsz?config=1", limit)
+}
+
+/// The general page of the monitoring port at `url`, which has the server's limits and their use.
+pub fn server_page(url: &str, limit: Duration) -> Answer<'_, Value> {
+    page(url, "/varz", limit)
+}
+
+fn page<'a>(url: &'a str, path: &'static str, limit: Duration) -> Answer<'a, Value> {
     Box::pin(async move {
         // The error does not quote the text, which may hold a password.
         let server = host_and_port(url).ok_or("must look like http://host:port")?;
-        let page = tokio::time::timeout(limit, get(&server, "/jsz?config=1"))
+        let page = tokio::time::timeout(limit, get(&server, path))
             .await
             .map_err(|_| format!("{url} did not answer within {limit:?}"))?
             .map_err(|reason| format!("{url}: {reason}"))?;

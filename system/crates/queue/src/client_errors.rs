@@ -25,6 +25,8 @@ pub struct ClientErrors {
     /// Those since the last one that it sent.
     failed_acks_in_a_row: u64,
     fatal: Option<String>,
+    /// The first reply in which the server said that it is full.
+    full: Option<String>,
 }
 
 impl ClientErrors {
@@ -32,6 +34,12 @@ impl ClientErrors {
     pub fn note(&mut self, error: &dyn Display) {
         self.count += 1;
         add(&mut self.kinds, 1, printable(error));
+    }
+
+    /// The first reply in which the server said that it is full. A limit of our own queue or client is not that.
+    #[doc(hidden)]
+    pub fn server_full(&self) -> Option<&str> {
+        self.full.as_deref()
     }
 
     pub(crate) fn with_fatal(self, failure: Option<String>) -> Self {
@@ -137,6 +145,7 @@ impl std::iter::Sum for ClientErrors {
             }
             all.failed_acks_in_a_row += part.failed_acks_in_a_row;
             all.fatal = all.fatal.or(part.fatal);
+            all.full = all.full.or(part.full);
         }
         all
     }
@@ -179,6 +188,12 @@ impl ErrorLog {
 
     pub(crate) fn note_panic(&self, text: &str) {
         self.lock().fatal.get_or_insert_with(|| printable(&text));
+    }
+
+    /// Keeps the `words` in which the server said that it is full, unless it has said so before.
+    #[cold]
+    pub(crate) fn note_server_full(&self, words: &dyn Display) {
+        self.lock().full.get_or_insert_with(|| printable(words));
     }
 
     /// Returns `outcome`, and keeps the server's `words` if it is a rejection.

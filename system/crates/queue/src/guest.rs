@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::message::Message;
 use crate::{Client, QueueConfig, QueueError};
 
+pub mod limits;
 mod proof;
 
 pub use proof::{Flushing, Proof, Replication};

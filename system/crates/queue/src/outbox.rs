@@ -264,6 +264,18 @@ impl Outbox {
         self.counters.errors.explain(Outcome::Rejected(reason), words)
     }
 
+    /// The outcome of a message that the server rejected with these words, because it is full.
+    #[allow(dead_code, reason = "a build may have no backend with a server")]
+    pub(crate) fn rejected_by_full_server(&self, words: &dyn fmt::Display) -> Outcome {
+        self.note_server_full(words);
+        self.rejected(RejectReason::Full, words)
+    }
+
+    /// Keeps the words in which the server said that it is full.
+    pub(crate) fn note_server_full(&self, words: &dyn fmt::Display) {
+        self.counters.errors.note_server_full(words);
+    }
+
     /// Counts an error that the publisher goes on after.
     pub(crate) fn note_error(&self, error: &dyn fmt::Display) {
         self.counters.errors.note("publishing", error);

@@ -34,6 +34,10 @@ impl InFlight<'_> {
             Ok(Err(_panic)) => CUT_OFF,
             Err(_) => Outcome::Unknown(UnknownReason::TimedOut),
         };
+        // A driver reports no words of its server.
+        if let Outcome::Rejected(reason @ crate::RejectReason::Full) = self.outcome {
+            self.outbox.note_server_full(&reason);
+        }
     }
 }
 

@@ -107,6 +107,10 @@ impl ProducerContext for Reports {
                 if self.may_send_again(error, message) && self.limit.hold(token, message, &self.window) {
                     return;
                 }
+                // A broker whose disk is full takes its log directory offline.
+                if error.rdkafka_error_code() == Some(RDKafkaErrorCode::KafkaStorageError) {
+                    self.counters.errors.note_server_full(error);
+                }
                 let outcome = outcome_of(error.rdkafka_error_code(), self.persisted(error, message));
                 self.counters.errors.explain(outcome, error)
             }

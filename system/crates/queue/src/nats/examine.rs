@@ -9,10 +9,12 @@ use queuebench_nats_admin::{self as admin, account};
 use serde_json::Value;
 
 use super::connect::{connect, failed};
-use super::{BACKEND, Nats, NatsConfig, NatsStorage, schedule, settings};
+use super::{BACKEND, Nats, NatsConfig, schedule, settings};
 use crate::address::Address;
 use crate::guest::{Choices, Existing, Findings, Guest};
 use crate::{ClientKind, QueueError};
+
+mod limits;
 
 /// The first release that creates consumers as the client library asks for them.
 pub(super) const OLDEST: (u32, u32) = (2, 9);
@@ -95,7 +97,7 @@ async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
         server.cluster.map_or("a single server".to_owned(), |name| format!("the cluster `{name}`")),
     );
     if let Ok(account) = account::ask(&js, "INFO".to_owned()).await {
-        limits(&account, config, &mut findings);
+        check_size_limit(&account, config, &mut findings);
     }
     if let Ok(names) = account::ask(&js, "STREAM.NAMES".to_owned()).await {
         findings.queues(texts(&names["streams"]));
@@ -137,21 +139,7 @@ async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
     Ok(findings)
 }
 
-fn limits(account: &Value, config: &NatsConfig, findings: &mut Findings) {
-    let kind = if config.storage == NatsStorage::File { "storage" } else { "memory" };
-    let limit = |name: &str| account["limits"][format!("max_{name}")].as_u64().filter(|limit| *limit > 0);
-    let of = |name| {
-        format!("{} of {}", account[name], limit(name).map_or("unlimited".to_owned(), |it| it.to_string()))
-    };
-    findings.fact(
-        "limits",
-        format!("the account uses {} streams and {} bytes of {kind}", of("streams"), of(kind)),
-    );
-    if limit(kind).is_some() && account["streams"] != 0 && config.max_bytes.is_none() {
-        findings.cautions.push(format!(
-            "a load that fills the account's {kind} stops its other streams; `max_bytes` bounds it"
-        ));
-    }
+fn check_size_limit(account: &Value, config: &NatsConfig, findings: &mut Findings) {
     if account["limits"]["max_bytes_required"] == true && config.max_bytes.is_none() {
         findings
             .obstacles

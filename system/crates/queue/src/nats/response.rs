@@ -23,6 +23,11 @@ pub(super) enum PublishResponse {
 
 const INBOUND_QUEUE_FULL: u64 = 10167;
 
+/// The codes with which a server says that the account or the server itself is full.
+pub(super) const SERVER_FULL: [u64; 4] = [10002, 10023, 10028, 10047];
+/// The answer of a full stream with `discard: new`, and of a store that cannot write.
+const STORE_FAILED: u64 = 10077;
+
 const PLAIN_START: &[u8] = b"{\"stream\":";
 
 #[derive(Deserialize)]
@@ -55,6 +60,12 @@ pub(super) fn description(payload: &[u8]) -> String {
         _ if payload.is_empty() => "no responders".to_owned(),
         _ => "no reason given".to_owned(),
     }
+}
+
+/// Whether a refusal says that the server has no room. With `limits_own_stream`, a full stream is what the user asked for.
+pub(super) fn says_server_full(payload: &[u8], limits_own_stream: bool) -> bool {
+    let Ok(Ack { error: Some(error), .. }) = serde_json::from_slice(payload) else { return false };
+    SERVER_FULL.contains(&error.err_code) || (error.err_code == STORE_FAILED && !limits_own_stream)
 }
 
 /// The sequence number in the stream of a message that is stored.
@@ -102,10 +113,8 @@ impl PublishResponse {
     /// Error codes as in the server's `errors.json`.
     fn of_error(error: &ApiError) -> Self {
         match error.err_code {
-            // Account and server limits; "store failed", which a full stream with `discard: new` returns.
-            10002 | 10023 | 10028 | 10047 | 10077 | 10122 | INBOUND_QUEUE_FULL => {
-                Self::Rejected(RejectReason::Full)
-            }
+            code if SERVER_FULL.contains(&code) => Self::Rejected(RejectReason::Full),
+            STORE_FAILED | 10122 | INBOUND_QUEUE_FULL => Self::Rejected(RejectReason::Full),
             // Payload or headers over the stream's limit.
             10054 | 10097 => Self::Rejected(RejectReason::TooLarge),
             // The cluster has no leader or is not ready; the same id is being stored right now; the stream is offline.
@@ -152,6 +161,13 @@ mod tests {
         let answer = br#"{"error":{"code":429,"err_code":10167,"description":"too many requests"},"seq":0}"#;
         assert_eq!(PublishResponse::read(answer, None), PublishResponse::Rejected(RejectReason::Full));
         assert!(description(answer).contains("max_buffered_msgs"));
+        assert!(!says_server_full(answer, false));
+    }
+
+    #[test]
+    fn a_stream_at_the_limit_that_we_gave_it_is_no_full_server() {
+        let answer = br#"{"error":{"code":503,"err_code":10077,"description":"maximum bytes exceeded"},"seq":0}"#;
+        assert!(says_server_full(answer, false) && !says_server_full(answer, true));
     }
 
     #[test]

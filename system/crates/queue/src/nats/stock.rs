@@ -4,11 +4,12 @@
 //! messages that are still on their way to it come again only after the ack wait.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::{PullConsumer, pull};
-use async_nats::jetstream::context::PublishErrorKind;
+use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::Acker;
 use async_nats::jetstream::{self, AckKind, Context};
 use async_nats::{Event, Subject};
@@ -51,6 +52,11 @@ impl StockNats {
             .map(jetstream::new)
         })
     }
+}
+
+fn says_server_full(error: &PublishError) -> bool {
+    let of_server = error.source().and_then(|source| source.downcast_ref::<jetstream::Error>());
+    of_server.is_some_and(|error| super::response::SERVER_FULL.contains(&error.error_code().0))
 }
 
 impl Driver for StockNats {
@@ -112,11 +118,12 @@ impl Driver for StockNats {
         };
         Ok(async move {
             let Some(acknowledgement) = sent else { return Outcome::Rejected(RejectReason::NotSent) };
-            match acknowledgement.await.map_err(|error| error.kind()) {
-                Ok(_) => Outcome::Acknowledged,
-                Err(PublishErrorKind::StreamNotFound) => Outcome::Rejected(RejectReason::Refused),
-                Err(PublishErrorKind::TimedOut) => Outcome::Unknown(UnknownReason::TimedOut),
-                Err(_) => Outcome::Unknown(UnknownReason::Disconnected),
+            let Err(error) = acknowledgement.await else { return Outcome::Acknowledged };
+            match error.kind() {
+                PublishErrorKind::StreamNotFound => Outcome::Rejected(RejectReason::Refused),
+                PublishErrorKind::TimedOut => Outcome::Unknown(UnknownReason::TimedOut),
+                _ if says_server_full(&error) => Outcome::Rejected(RejectReason::Full),
+                _ => Outcome::Unknown(UnknownReason::Disconnected),
             }
         })
     }

@@ -12,6 +12,8 @@ use crate::address::Address;
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication};
 use crate::{ClientKind, Durability, QueueError};
 
+mod limits;
+
 /// The first release with `pg_partition_root`.
 const OLDEST: (u32, u32) = (12, 0);
 

@@ -112,10 +112,11 @@ pub(super) fn unknown(error: &ConnectionError) -> Outcome {
 }
 
 pub(super) fn rejected(outbox: &Outbox, error: &ConnectionError) -> Outcome {
-    outbox.rejected(
-        if error.has_code(&[DISK_FULL]) { RejectReason::Full } else { RejectReason::Refused },
-        error,
-    )
+    if error.has_code(&[DISK_FULL]) {
+        outbox.rejected_by_full_server(error)
+    } else {
+        outbox.rejected(RejectReason::Refused, error)
+    }
 }
 
 /// Queues the statements that insert `messages`: one, unless they are very large.

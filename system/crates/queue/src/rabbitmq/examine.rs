@@ -15,6 +15,8 @@ use crate::QueueError;
 use crate::guest::{Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::message::Message;
 
+mod limits;
+
 const NEEDS_MANAGEMENT: &str =
     "cannot be read without `?management=http://HOST:15672` and a user who may see them";
 /// The keys of a policy with which the server may drop messages.

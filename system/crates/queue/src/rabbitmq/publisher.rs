@@ -95,6 +95,13 @@ pub(super) async fn run(
     }
 }
 
+/// Notes that the server has sent `connection.blocked`, which is how it says that its memory or its disk is full.
+pub(super) fn note_alarm(outbox: &Outbox, reason: &str) {
+    let words = format!("an alarm blocks publishers: {reason}");
+    outbox.note_error(&words);
+    outbox.note_server_full(&words);
+}
+
 async fn send(
     config: &RabbitmqConfig,
     target: &Target,
@@ -114,7 +121,7 @@ async fn send(
                 Frame::Method(frame::CONNECTION_BLOCKED, mut arguments) => {
                     let reason = frame::short_string(&mut arguments)?;
                     let reason = String::from_utf8_lossy(&reason);
-                    outbox.note_error(&format_args!("an alarm blocks publishers: {reason}"));
+                    note_alarm(outbox, &reason);
                 }
                 Frame::Header(header) => returning = Some(Incoming::new(header)?),
                 Frame::Body(part) => returning.as_mut().ok_or_else(frame::malformed)?.add(part),

@@ -13,6 +13,8 @@ use super::{BACKEND, Redis, RedisConfig, address, entry, failed, other_product};
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::{Durability, QueueError};
 
+mod limits;
+
 /// The first release that counts a group's lag.
 const OLDEST: (u32, u32) = (7, 0);
 /// The search for leftovers gives up after this many steps of 1,000 keys.
@@ -274,9 +276,8 @@ async fn memory(
     let may_have_keys = !info.contains_key("used_memory") || info.keys().any(is_database);
     match policy.as_str() {
         _ if limit == "0" || !may_have_keys => {}
-        "noeviction" => findings
-            .cautions
-            .push(format!("with {has}, a backlog that fills the memory stops the writes of others")),
+        // The rule for limits keeps the load from filling it.
+        "noeviction" => {}
         _ => findings
             .hazards
             .push(format!("with {has}, the load can make the server evict the keys of others")),

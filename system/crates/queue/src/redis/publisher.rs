@@ -159,7 +159,7 @@ fn settle(
         (reply, rest) = rest.split_at(length);
         let outcome = match reply {
             [b'-', b'O', b'O', b'M', ..] => {
-                outbox.rejected(RejectReason::Full, &String::from_utf8_lossy(&reply[1..]))
+                outbox.rejected_by_full_server(&String::from_utf8_lossy(&reply[1..]))
             }
             [b'-', words @ ..] => {
                 let words = String::from_utf8_lossy(words);

@@ -104,7 +104,7 @@ impl Pipelined for Library {
 fn outcome(reply: &Value, outbox: &Outbox) -> io::Result<Outcome> {
     let Value::ServerError(error) = reply else { return Ok(Outcome::Acknowledged) };
     match error.code() {
-        "OOM" => Ok(outbox.rejected(RejectReason::Full, &text(error))),
+        "OOM" => Ok(outbox.rejected_by_full_server(&text(error))),
         code if points_elsewhere(code) => Err(io::Error::other("the stream has moved to another node")),
         _ => {
             outbox.note_error(&text(error));

@@ -20,6 +20,8 @@ use crate::kafka::stats::ClientStatus;
 use crate::kafka::{BACKEND, Kafka, KafkaConfig, blocking};
 use crate::{Durability, QueueError};
 
+mod limits;
+
 type Settings = BTreeMap<String, String>;
 
 /// Settings of a topic, each with the broker's setting that is its default.

@@ -14,7 +14,7 @@ use super::stored::Stored;
 use super::{PublishConnection, State, final_outcome};
 use crate::nats::connect::LONGEST_PAUSE;
 use crate::nats::headers;
-use crate::nats::response::{PublishResponse, description};
+use crate::nats::response::{PublishResponse, description, says_server_full};
 use crate::{Outcome, QueueError, RejectReason, UnknownReason};
 
 /// The maximum number of acknowledgements handled between checks of the timeouts and the stop signal.
@@ -157,6 +157,10 @@ impl PublishConnection {
                 stored.add(self, slot, &message.payload);
             }
             PublishResponse::Rejected(reason) => {
+                let limits_own_stream = self.config.max_bytes.or(self.config.max_messages).is_some();
+                if says_server_full(&message.payload, limits_own_stream) {
+                    self.counters.errors.note_server_full(&description(&message.payload));
+                }
                 self.counters.errors.explain(Outcome::Rejected(reason), &description(&message.payload));
                 // Outcomes keep the order of the responses.
                 stored.report(self);

@@ -3,14 +3,16 @@
 use std::io;
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use lapin::BasicProperties;
+use lapin::{BasicProperties, Event};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{Session, within};
+use crate::connections::boxed_task;
 use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::outbox::pipelined::{self, Pipelined};
@@ -67,7 +69,29 @@ impl Confirming {
         outbox: Arc<Outbox>,
         stop: CancellationToken,
     ) {
-        pipelined::run(self, || Self::open(&config), config.answer_timeout(), outbox, stop).await;
+        self.watch_alarms(&outbox, &stop);
+        let reopen = || async {
+            let reopened = Self::open(&config).await?;
+            reopened.watch_alarms(&outbox, &stop);
+            io::Result::Ok(reopened)
+        };
+        pipelined::run(self, reopen, config.answer_timeout(), Arc::clone(&outbox), stop.clone()).await;
+    }
+
+    /// Notes the first alarm that blocks this connection. The library tells of it only in an event.
+    fn watch_alarms(&self, outbox: &Arc<Outbox>, stop: &CancellationToken) {
+        let mut events = Box::pin(self.session.connection.events_listener());
+        let outbox = Arc::downgrade(outbox);
+        let stop = stop.clone();
+        tokio::spawn(boxed_task(async move {
+            while let Some(Some(event)) = stop.run_until_cancelled(events.next()).await {
+                if let Event::ConnectionBlocked(reason) = event
+                    && let Some(outbox) = outbox.upgrade()
+                {
+                    return crate::rabbitmq::publisher::note_alarm(&outbox, &reason);
+                }
+            }
+        }));
     }
 
     /// `None` if AMQP cannot carry the id or the headers.
