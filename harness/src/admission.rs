@@ -2,7 +2,7 @@
 //!
 //! This matters most for a server that the user gave us, because it may hold the data of others.
 //! `queuebench_queue::guest` asks the server about itself and returns its findings. An obstacle, such as a missing right,
-//! refuses the subject. A hazard, such as a policy that could evict the keys of others, refuses it unless the user gave
+//! refuses the subject. A hazard, such as a load that does not fit the server's limits, refuses it unless the user gave
 //! `--allow-harm`. A caution only becomes a warning.
 //!
 //! What other runs have left on the server is listed and never deleted, because a colleague's run may still use it.
@@ -21,11 +21,13 @@ use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
 use queuebench_queue::service::{self, Observed};
 use queuebench_queue::{QueueConfig, QueueError};
 use queuebench_reports::run::{Warning, WarningCode};
+use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::shard::recorded_durability;
 
+mod limits;
 pub(crate) mod rows;
 pub(crate) mod store;
 
@@ -65,14 +67,15 @@ pub(crate) struct Admission {
     unused: Vec<String>,
 }
 
-/// Examines the servers of a subject whose `config` was made with the name [`PROBE`]. `is_given` says that the run did
-/// not start them.
+/// Examines the servers of a subject whose `config` was made with the name [`PROBE`]. `given` has the kinds of those that
+/// the run did not start.
 pub(crate) async fn admit(
     config: &Value,
     request: &SubjectRequest,
     profile: &Profile,
-    is_given: bool,
+    given: &[Server],
 ) -> Admission {
+    let is_given = !given.is_empty();
     let mut admission = Admission::default();
     if is_given && let Some(findings) = store::examine_subject(config, profile).await {
         admission.judge_store(&findings, request);
@@ -82,6 +85,13 @@ pub(crate) async fn admit(
     }
     if let Some(queue) = queue_of(config) {
         admission.examine_queue(&queue, request, profile, is_given).await;
+    }
+    if is_given
+        && admission.refusal.is_none()
+        && let Ok(client) = ClientSettings::from_json(config)
+        && let Some(findings) = limits::examine(&client, request, profile, given).await
+    {
+        admission.judge(&findings, request);
     }
     admission
 }

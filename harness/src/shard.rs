@@ -5,12 +5,14 @@
 //! an existing scheduler can start many, and [`merge`](crate::merge) joins their results. `queuebench plan` prints the
 //! specification for them.
 
+use std::cell::Cell;
 use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::allowance::Allowance;
 use queuebench_harness::clock;
 use queuebench_harness::counts::Counters;
 use queuebench_harness::envelope::Envelope;
@@ -18,12 +20,13 @@ use queuebench_harness::event::{Event, Order, Update};
 use queuebench_harness::ledger::Ledger;
 use queuebench_harness::plan::{Plan, Shard};
 use queuebench_harness::profile::{EndOrder, LoadEnd, MessageIds, Profile};
-use queuebench_harness::subject::{ClientSettings, QueueTrial, SubjectRequest};
+use queuebench_harness::subject::{ClientSettings, Deployment, QueueTrial, SubjectRequest};
 use queuebench_harness::trial::{ShardClocks, TrialConfig};
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{Durability, Fact};
 use queuebench_queue as queue;
+use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -59,6 +62,9 @@ pub(crate) struct ShardSpec {
     pub(crate) message_ids: MessageIds,
     /// Whether the subject runs inside the shard's process.
     pub(crate) embedded: bool,
+    /// The backends whose servers the run did not start, and whose limits the load must stay within.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) guarded: Vec<String>,
 }
 
 impl ShardSpec {
@@ -83,6 +89,14 @@ impl ShardSpec {
             trial_id,
             message_ids,
             embedded: request.backend.is_embedded(),
+            guarded: Vec::new(),
+        }
+    }
+
+    /// Keeps the load within the limits of the subject's servers of the `given` kinds, unless the user allows harm.
+    pub(crate) fn guard(&mut self, request: &SubjectRequest, given: &[Server]) {
+        if !Deployment::allows_harm(request) {
+            self.guarded = given.iter().map(|server| server.name().to_owned()).collect();
         }
     }
 }
@@ -120,8 +134,43 @@ pub(crate) struct Coordination {
 /// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
 ///
 /// # Errors
-/// When the subject cannot be used or the folder cannot be written.
+/// When the subject cannot be used, the folder cannot be written, or the load was stopped at a server's limit.
 pub(crate) fn run(
+    spec: ShardSpec,
+    shard: Shard,
+    out: &Path,
+    coordination: Coordination,
+    stop: &CancellationToken,
+    send: &dyn Fn(&Update),
+) -> anyhow::Result<()> {
+    let stop = stop.child_token();
+    let allowance = Arc::new(Allowance::stopping(stop.clone()));
+    let is_announced = Cell::new(false);
+    let send_with_news = |update: &Update| {
+        announce_stop(&allowance, &is_announced, send);
+        send(update);
+    };
+    let result = run_within(&allowance, spec, shard, out, coordination, &stop, &send_with_news);
+    announce_stop(&allowance, &is_announced, send);
+    // The stop explains whatever else went wrong.
+    match allowance.reason() {
+        Some(reason) => anyhow::bail!("{reason}"),
+        None => result,
+    }
+}
+
+/// Tells the runner, once, that the `allowance` has ended the load.
+fn announce_stop(allowance: &Allowance, is_announced: &Cell<bool>, send: &dyn Fn(&Update)) {
+    if let Some(reason) = allowance.reason()
+        && !is_announced.replace(true)
+    {
+        send(&Update { event: Event::StoppedAtLimit { reason: reason.to_owned() }, counts: Vec::new() });
+    }
+}
+
+/// Runs the shard's trial, whose writes are charged to `allowance`.
+fn run_within(
+    allowance: &Arc<Allowance>,
     spec: ShardSpec,
     shard: Shard,
     out: &Path,
@@ -153,6 +202,7 @@ pub(crate) fn run(
         user_code,
         load_end,
         counters,
+        allowance: Arc::clone(allowance),
     };
     let emit: &dyn Fn(&Event) = &|event| {
         // Without a runner, the events go to the log of a scheduler.
@@ -175,7 +225,9 @@ pub(crate) fn run(
     if !has_runner && !is_coordinated {
         of_this_process.trial_id = Envelope::id_of_process(spec.trial_id, rand::random());
     }
-    let task = QueueTrial { plan, runtime: &runtime, orders, clocks, stop, spec: of_this_process, emit };
+    let guarded = &spec.guarded;
+    let task =
+        QueueTrial { plan, runtime: &runtime, orders, clocks, guarded, stop, spec: of_this_process, emit };
     let (measurement, promise, server_settings) = task.over_client(client)??;
     let workload = &trial.profile.workload;
     let promise = Ledger::promise_to(workload.has_keys(), promise);

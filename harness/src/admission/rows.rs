@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use queuebench_queue::client::QueueSpec;
+use queuebench_queue::guest::limits::Demand;
 use queuebench_queue::guest::{self, Choices, Findings, Flushing};
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{External, Server, StartOptions, start};
@@ -23,7 +24,12 @@ pub(crate) async fn of_server(server: Server, external: &External) -> anyhow::Re
     let version = start(server, options).await?.version().to_owned();
     let mut rows = Vec::new();
     if let Some(queue) = default_queue(server, external)? {
-        let findings = super::examine(&queue).await.map_err(anyhow::Error::msg)?;
+        let mut findings = super::examine(&queue).await.map_err(anyhow::Error::msg)?;
+        if let Some(of_server) = findings.first_mut()
+            && of_server.obstacles.is_empty()
+        {
+            super::limits::note(&queue, &[server], &Demand::default(), of_server).await;
+        }
         rows.extend(findings.iter().flat_map(rows_of));
     }
     if let Some(findings) = super::store::examine_server(server, external).await {

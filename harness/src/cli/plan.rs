@@ -126,7 +126,8 @@ impl Plan {
         }
         let endpoints = Endpoints { running: servers.iter().collect(), external: Vec::new() };
         let probe = configure_at(&request, &profile, &endpoints, admission::PROBE)?.json;
-        let admission = runtime()?.block_on(admission::admit(&probe, &request, &profile, true));
+        let given = request.backend.server_kinds();
+        let admission = runtime()?.block_on(Box::pin(admission::admit(&probe, &request, &profile, given)));
         for warning in &admission.warnings {
             warn(&warning.text);
         }
@@ -136,7 +137,8 @@ impl Plan {
         let trial_id = uuid_seed();
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
         let config = configure_at(&request, &profile, &endpoints, &name)?.json;
-        let spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
+        let mut spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
+        spec.guard(&request, given);
         // The specification may hold a password, and the shell creates a redirect's file world-readable.
         let out = std::io::stdout();
         if fstat(&out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file()) {

@@ -119,6 +119,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                 self.calibrate(&mut parts[0].journal).await;
             }
             Box::pin(self.follow_schedule(schedule, &ready, parts, servers_built_at)).await?;
+            self.note_stops_at_limits(&ready, parts);
             if is_one_at_a_time {
                 // Stop this benchmark's servers, so that the next benchmark has the machine to itself.
                 self.testbed.stop_servers().await;
@@ -134,6 +135,18 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             self.save(journal)?;
         }
         Ok(())
+    }
+
+    /// Makes each stop at a server's limit a failure of the run. A schedule may have left out the trial that it ended.
+    fn note_stops_at_limits(&self, benchmarks: &[Benchmark], parts: &mut [Part]) {
+        for benchmark in benchmarks {
+            let failures = &mut parts[benchmark.point].journal.failures;
+            if let Some(reason) = self.testbed.stopped_at_limit(benchmark)
+                && !failures.iter().any(|failure| failure.ends_with(&reason))
+            {
+                failures.push(format!("{}: {reason}", benchmark.request.name));
+            }
+        }
     }
 
     /// Whether each benchmark of the first stage has the machine to itself, from the start of its servers to their

@@ -40,7 +40,7 @@ pub(crate) mod warm_up;
 use queuebench_harness::user_code::UserCode;
 
 use benchmark::{Benchmark, TrialResult};
-use external::UsageLock;
+use external::{FullServers, UsageLock};
 use servers::Servers;
 use trial_process::TrialParams;
 use warm_up::WarmUp;
@@ -63,6 +63,7 @@ pub(crate) struct Testbed {
     /// The started subjects that have had their warm-up.
     warm: Vec<SubjectRequest>,
     usage_locks: Vec<UsageLock>,
+    full_servers: FullServers,
 }
 
 /// Why a benchmark gets no load.
@@ -108,6 +109,7 @@ impl Testbed {
             started: Vec::new(),
             warm: Vec::new(),
             usage_locks: Vec::new(),
+            full_servers: FullServers::default(),
         }
     }
 
@@ -323,6 +325,11 @@ impl Testbed {
         // A trial with an upgrade must begin on the old release, with data that no newer release has touched.
         let was_upgraded = !trial.upgrades.is_empty();
         went_well && !damages_files && !lost_member && !was_upgraded
+    }
+
+    /// Returns why a load was stopped at a limit of one of the subject's external servers, if one was.
+    pub(crate) fn stopped_at_limit(&self, request: &SubjectRequest) -> Option<String> {
+        self.full_servers.stop_of(request).map(|stop| stop.0)
     }
 
     /// Stops all servers.

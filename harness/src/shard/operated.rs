@@ -28,7 +28,8 @@ pub(super) fn run(
     let measured = match client {
         ClientSettings::Function => run_on_own_code(plan, spec, out, stop, emit)?,
         ClientSettings::Store { config, access } => {
-            run_on_store(&Target::new(config.clone(), access.clone()), plan, spec, out, stop, emit)?
+            let target = Target::new(config.clone(), access.clone()).charged_to(&spec.allowance);
+            run_on_store(&target, plan, spec, out, stop, emit)?
         }
         ClientSettings::Cluster(config) => run_on_cluster(config, plan, spec, stop, emit)?,
         _ => return Ok(None),

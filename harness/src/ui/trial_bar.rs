@@ -195,7 +195,10 @@ impl TrialBar {
                 }
             }
             Event::Draining { .. } => self.set_heartbeat("the load is over"),
-            Event::Waiting { .. } | Event::Warning { .. } | Event::Sample { .. } => {}
+            Event::Waiting { .. }
+            | Event::Warning { .. }
+            | Event::Sample { .. }
+            | Event::StoppedAtLimit { .. } => {}
         }
     }
 

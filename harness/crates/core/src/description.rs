@@ -36,6 +36,7 @@ use composite::ChildServers;
 pub use deployment::{Deployment, Part};
 pub use family::{Family, Replicas, Traits};
 pub use limits::longest_message;
+pub(crate) use many_clients::ShardSize;
 pub use name::BackendName;
 pub use settings::{Endpoints, configure_at};
 

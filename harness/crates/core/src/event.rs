@@ -43,6 +43,11 @@ pub enum Event {
         /// One sentence.
         text: String,
     },
+    /// The load is ended, because a server that the run did not start is too near a limit. The shard then fails.
+    StoppedAtLimit {
+        /// One sentence, with the limit, its figures and the ways out.
+        reason: String,
+    },
     /// One of a service's results, with its values.
     Sample {
         /// Like `a typical result`.

@@ -36,6 +36,7 @@
 #![allow(missing_docs, reason = "an internal crate; the types that users get turn the lint on again")]
 
 mod added_backends;
+pub mod allowance;
 mod client;
 pub mod clock;
 pub mod cluster;
@@ -44,6 +45,7 @@ pub mod counts;
 mod description;
 pub mod envelope;
 pub mod event;
+pub mod guard;
 pub mod handler;
 pub mod ledger;
 pub mod line;

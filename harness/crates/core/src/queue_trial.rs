@@ -26,6 +26,7 @@ use crate::description::program::ProgramConfig;
 use crate::description::service::ServiceConfig;
 use crate::description::{ClientSettings, SettingsError};
 use crate::event::{Event, Order, Step};
+use crate::guard::{self, Guard};
 use crate::plan::Plan;
 use crate::profile::{Consumers, ScheduledFault};
 use crate::runtime::block_on;
@@ -53,6 +54,8 @@ pub struct QueueTrial<'a> {
     pub orders: Option<mpsc::Receiver<Order>>,
     /// Present if the shards are on several machines.
     pub clocks: Option<Arc<trial::ShardClocks>>,
+    /// The backends whose servers belong to somebody else, and whose limits the load must stay within.
+    pub guarded: &'a [String],
     pub stop: &'a CancellationToken,
     pub spec: TrialConfig,
     pub emit: &'a dyn Fn(&Event),
@@ -80,18 +83,32 @@ impl QueueTrial<'_> {
     /// The outer error means that the queues could not be opened, or that a user's program or service failed. The inner
     /// error means that the trial itself failed.
     pub fn over_client(self, client: ClientSettings) -> anyhow::Result<PassResult> {
+        let guard = self.open_guard(&client)?;
         let topics = match client {
             ClientSettings::Null => self.open_null()?,
             ClientSettings::Queue(queue) => self.open_queue(queue)?,
             ClientSettings::Pipeline { config, witnesses, .. } => self.open_pipeline(&config, &witnesses)?,
             ClientSettings::Custom(custom, settings) => self.open_custom(custom.name, &settings)?,
-            ClientSettings::Program(program) => return self.over_program(&program),
-            ClientSettings::Service { config, queue } => return self.over_service(&config, &queue),
+            ClientSettings::Program(program) => return self.over_program(&program, guard),
+            ClientSettings::Service { config, queue } => return self.over_service(&config, &queue, guard),
             ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
                 anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
             }
         };
-        Ok(self.run(&topics))
+        Ok(self.run(&topics, guard))
+    }
+
+    /// Reads the limits of the guarded servers, before any client of the load connects. Fails if they have no room for it.
+    fn open_guard(&self, client: &ClientSettings) -> anyhow::Result<Option<Guard>> {
+        if self.guarded.is_empty() {
+            return Ok(None);
+        }
+        let opening = Box::pin(Guard::open(client, self.guarded, &self.spec, self.starts_first()));
+        let guard = block_on(self.runtime, opening).context("reading the server's limits")?;
+        if let Some(reason) = self.spec.allowance.reason() {
+            anyhow::bail!("{reason}");
+        }
+        Ok(Some(guard))
     }
 
     /// Opens the topics of the null subject. That subject stores nothing, so it gets no witness.
@@ -164,7 +181,7 @@ impl QueueTrial<'_> {
     }
 
     /// Starts a user's program as the subject, opens a witness if one is needed, and runs the trial.
-    fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
+    fn over_program(self, config: &ProgramConfig, guard: Option<Guard>) -> anyhow::Result<PassResult> {
         // Notes why the program failed, if it does, and then stops the trial.
         let failure = Failure::new(self.stop);
         // What survives a power cut depends on how the program stores its jobs, so in that case the program itself
@@ -187,11 +204,16 @@ impl QueueTrial<'_> {
         {
             topics.extend(self.open_separate_witness(&queue)?);
         }
-        self.run_until_failure(&topics, &failure)
+        self.run_until_failure(&topics, guard, &failure)
     }
 
     /// Connects to the broker from which a user's service reads, and runs the trial against that service.
-    fn over_service(self, config: &ServiceConfig, broker: &QueueConfig) -> anyhow::Result<PassResult> {
+    fn over_service(
+        self,
+        config: &ServiceConfig,
+        broker: &QueueConfig,
+        guard: Option<Guard>,
+    ) -> anyhow::Result<PassResult> {
         // Notes why the service failed, if it does, and then stops the trial.
         let failure = Failure::new(self.stop);
         let TrialConfig { profile, trial_id, shard, .. } = &self.spec;
@@ -200,14 +222,19 @@ impl QueueTrial<'_> {
         let service = opened.context("interrupted before the first message")??;
         // `erase_receivers` wraps the service as the trial's only `Topic`.
         let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];
-        self.run_until_failure(&topics, &failure)
+        self.run_until_failure(&topics, guard, &failure)
     }
 
     /// Runs the trial over a user's program or service. If the client reports to `failure` meanwhile, the trial stops,
     /// and the reported reason is returned as the error in place of the trial's result.
-    fn run_until_failure(self, topics: &[Arc<dyn Topic>], failure: &Failure) -> anyhow::Result<PassResult> {
+    fn run_until_failure(
+        self,
+        topics: &[Arc<dyn Topic>],
+        guard: Option<Guard>,
+        failure: &Failure,
+    ) -> anyhow::Result<PassResult> {
         // `failure.stop` is a child of `self.stop`, so either of them stops the trial.
-        let result = QueueTrial { stop: &failure.stop, ..self }.run(topics);
+        let result = QueueTrial { stop: &failure.stop, ..self }.run(topics, guard);
         match failure.reason() {
             Some(reason) => anyhow::bail!("{reason}"),
             None => Ok(result),
@@ -217,6 +244,11 @@ impl QueueTrial<'_> {
     /// Whether this shard is the one that may open a witness. Only the first shard does. If several shards run without
     /// a coordinator to send them `orders`, nobody injects faults, so none of them needs a witness.
     fn can_have_witness(&self) -> bool {
+        self.starts_first()
+    }
+
+    /// Whether no other shard of the trial connects before this one.
+    fn starts_first(&self) -> bool {
         let shard = self.spec.shard;
         shard.index == 0 && (shard.of == 1 || self.orders.is_some())
     }
@@ -257,11 +289,14 @@ impl QueueTrial<'_> {
 
     /// Runs the load on the opened `topics`, closes them, and checks that the clients themselves worked. In `topics`,
     /// the load's topics come first and any witnesses after them.
-    fn run(mut self, topics: &[Arc<dyn Topic>]) -> PassResult {
+    fn run(mut self, topics: &[Arc<dyn Topic>], guard: Option<Guard>) -> PassResult {
         let removes = self.removes_topics();
         let orders = self.orders.take();
         let (loaded, witnesses) = topics.split_at(self.spec.profile.queues().into());
 
+        // Dead letters are not charged to the allowance, so the guard must not count their answers.
+        let charged = &loaded[..usize::from(self.spec.profile.workload.topics)];
+        let watching = guard.map(|guard| self.runtime.spawn(Box::pin(guard.watch(charged.to_vec()))));
         let stop = self.stop.child_token();
         let measured = self.measure(loaded, witnesses, orders, &stop, &mut |event| {
             // Events come all through the trial, so a check at each one soon notices a client that has failed for good.
@@ -270,6 +305,10 @@ impl QueueTrial<'_> {
             }
             (self.emit)(&event);
         });
+        if let Some(watching) = watching {
+            watching.abort();
+            guard::check_replies(loaded, &self.spec.allowance);
+        }
         let server_settings = block_on(self.runtime, self.close(topics, removes));
 
         // A client's failure explains any error of the trial, so it is returned in preference to that error.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::allowance::Allowance;
 use crate::counts::Counters;
 use crate::plan::Shard;
 use crate::profile::{LoadEnd, MessageIds, Profile};
@@ -35,6 +36,8 @@ pub struct TrialConfig {
     pub load_end: LoadEnd,
     /// Whoever passes on the progress takes their counts.
     pub counters: Arc<Counters>,
+    /// What the load may still write to a server that the run did not start.
+    pub allowance: Arc<Allowance>,
 }
 
 impl TrialConfig {
@@ -54,6 +57,7 @@ impl TrialConfig {
             user_code: UserCode::default(),
             load_end: LoadEnd::default(),
             counters: Arc::default(),
+            allowance: Arc::default(),
         }
     }
     /// An embedded subject stops only with our process, so it has no outage unless a fault causes one.

@@ -55,6 +55,11 @@ pub(crate) trait AnyTestbed {
     async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, bar: &TrialBar)
     -> TrialResult;
 
+    /// Why a load was stopped at a limit of one of the benchmark's servers, if one was.
+    fn stopped_at_limit(&self, _benchmark: &Benchmark) -> Option<String> {
+        None
+    }
+
     /// Adds to a record what is known of the servers.
     fn describe_servers(&self, record: &mut Run);
 
@@ -125,6 +130,10 @@ impl AnyTestbed for Testbed {
         bar: &TrialBar,
     ) -> TrialResult {
         Box::pin(Testbed::trial(self, benchmark, params, bar)).await
+    }
+
+    fn stopped_at_limit(&self, benchmark: &Benchmark) -> Option<String> {
+        Testbed::stopped_at_limit(self, &benchmark.request)
     }
 
     fn describe_servers(&self, record: &mut Run) {

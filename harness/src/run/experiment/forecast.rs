@@ -8,12 +8,13 @@ use std::path::Path;
 use indexmap::IndexSet;
 use queuebench_harness::profile::{Model, Phase, Profile};
 use queuebench_harness::subject::SubjectRequest;
+use queuebench_queue::guest::limits::rough_size;
 use queuebench_testcontainers::Storage;
 
 use super::point::Point;
 use super::probe::hold_profile;
 use super::resolved::Experiment;
-use super::room::{Space, rough_size};
+use super::room::Space;
 use super::servers::Sources;
 
 /// A closed phase is mentioned if it would fill the space at a rate below this one.
@@ -82,9 +83,7 @@ fn tightest(data_dir: Option<&Path>, stores_in_memory: bool) -> Option<(Space, f
 /// `None` if they fit. `copies` is the number of replicas, and `keeps_processed` says that the server keeps consumed
 /// messages too.
 fn excess(load: &Profile, keeps_processed: bool, copies: f64, room: f64) -> Option<String> {
-    // A phase with consumers empties a server that does not keep what was processed.
-    let mut stretches = load.phases.split(|phase| !keeps_processed && load.consumes_in(phase));
-    stretches.find_map(|phases| excess_of_phases(load, phases, copies, room))
+    load.kept_together(keeps_processed).find_map(|phases| excess_of_phases(load, phases, copies, room))
 }
 
 /// Says how the messages of consecutive `phases`, which all stay on the server, exceed `room` bytes. Returns `None` if

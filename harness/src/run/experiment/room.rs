@@ -82,15 +82,3 @@ impl Room {
         (self.total / 10).min(RESERVE_MAX).min(self.free / 2)
     }
 }
-
-/// Formats a number of bytes roughly, like `3.8 GiB`.
-pub(crate) fn rough_size(mut bytes: f64) -> String {
-    for unit in ["KiB", "MiB", "GiB"] {
-        bytes /= 1024.0;
-        if bytes < 1000.0 {
-            let decimals = usize::from(bytes < 10.0);
-            return format!("{bytes:.decimals$} {unit}");
-        }
-    }
-    format!("{:.1} TiB", bytes / 1024.0)
-}

@@ -1,6 +1,7 @@
 //! External servers, which the run did not start. The run checks that they can take the load before it sends any, and
 //! removes what it created on them.
 
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -13,12 +14,13 @@ use queuebench_harness::trial::subscription;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
 use queuebench_reports::run::WarningCode;
 use queuebench_stores::store;
-use queuebench_testcontainers::{External, StartOptions};
+use queuebench_testcontainers::{External, Server, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Testbed;
 use super::benchmark::Benchmark;
 use crate::admission::{self, Admission};
+use crate::run::trial::shards::StoppedAtLimit;
 use crate::shard::ShardSpec;
 
 /// How long removing one queue of a failed trial may take.
@@ -28,6 +30,55 @@ const DISCARD_LIMIT: Duration = Duration::from_secs(15);
 pub(super) fn given_servers(testbed: &Testbed, request: &SubjectRequest) -> Vec<String> {
     let servers = testbed.servers.endpoints(request).running;
     servers.iter().filter_map(|server| server.external_access()).map(External::shown).collect()
+}
+
+/// Returns the kinds of the subject's servers that are external. Load machines use no others.
+pub(super) fn given_kinds(testbed: &Testbed, request: &SubjectRequest) -> Vec<Server> {
+    if testbed.machines.is_some() {
+        return request.backend.server_kinds().to_vec();
+    }
+    let servers = testbed.servers.endpoints(request).running;
+    servers
+        .iter()
+        .filter(|server| server.external_access().is_some())
+        .map(|server| server.backend())
+        .collect()
+}
+
+/// The external servers on which a load was stopped at a limit. They get no further load in this run.
+#[derive(Default)]
+pub(super) struct FullServers(RefCell<Vec<FullServer>>);
+
+struct FullServer {
+    kind: Server,
+    /// `None` for the address that the run has for all servers of this kind.
+    at: Option<String>,
+    stop: StoppedAtLimit,
+}
+
+impl FullServers {
+    /// Notes the subject's servers of the `given` kinds.
+    pub(super) fn add(&self, request: &SubjectRequest, given: &[Server], stop: &StoppedAtLimit) {
+        for part in request.parts() {
+            if given.contains(&part.server) {
+                self.0.borrow_mut().push(FullServer {
+                    kind: part.server,
+                    at: part.deployment.at,
+                    stop: stop.clone(),
+                });
+            }
+        }
+    }
+
+    /// Returns why a load was stopped on one of the subject's servers, if one was.
+    pub(super) fn stop_of(&self, request: &SubjectRequest) -> Option<StoppedAtLimit> {
+        let parts = request.parts();
+        let all = self.0.borrow();
+        let full = all.iter().find(|full| {
+            parts.iter().any(|part| part.server == full.kind && part.deployment.at == full.at)
+        })?;
+        Some(full.stop.clone())
+    }
 }
 
 /// Checks from this machine whether the subject's servers can take the load, and returns the findings. For an external
@@ -41,7 +92,8 @@ pub(super) async fn examine(
     let Benchmark { request, profile, output, .. } = benchmark;
     let addresses = given_servers(testbed, request);
     let is_external = !addresses.is_empty();
-    let admitting = Box::pin(admission::admit(config, request, profile, is_external));
+    let given = given_kinds(testbed, request);
+    let admitting = Box::pin(admission::admit(config, request, profile, &given));
     // After a stop signal the findings are empty, since no load will follow.
     let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
     let needs_lock = is_external && !admission.lists_leftovers && request.backend.traits().may_leave_data;

@@ -9,13 +9,15 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
+use queuebench_harness::guard::first_fetch_bytes;
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::SubjectRequest;
 use queuebench_model::Fact;
+use queuebench_queue::guest::limits::rough_size;
 use tokio_util::sync::CancellationToken;
 
 use super::servers::Servers;
-use crate::run::experiment::room::{Room, Space, rough_size};
+use crate::run::experiment::room::{Room, Space};
 use crate::run::trial::shards::Finished;
 use crate::ui::TrialBar;
 
@@ -95,21 +97,6 @@ pub(super) async fn guard(
         trial.cut_short = Some(shortage.0.to_owned());
     }
     Ok(finished)
-}
-
-/// Returns the most bytes that all consumers fetch at once when they begin to work off a backlog, or 0 if no phase
-/// builds a backlog.
-fn first_fetch_bytes(profile: &Profile) -> u64 {
-    let prefetch = match &profile.consumer {
-        Some(consumer) => u64::from(consumer.prefetch()),
-        // Every subscription has the same default prefetch, so any ids will do.
-        None => queuebench_harness::trial::subscription(0, 0, 0).prefetch as u64,
-    };
-    let backlog_phases = profile.phases.iter().filter(|phase| !profile.consumes_in(phase));
-    let message_bytes = backlog_phases.filter_map(|phase| profile.message_bytes(phase)).max().unwrap_or(0);
-    let load = &profile.workload;
-    let consumers = u64::from(load.consumers) * u64::from(load.reading_groups()) * u64::from(load.topics);
-    (prefetch * message_bytes).saturating_mul(consumers)
 }
 
 impl Reserves {

@@ -26,7 +26,7 @@ use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::remote::judge_throttling;
 use crate::run::trial::services::TaskWatch;
-use crate::run::trial::shards::{Finished, TrialContext, run_shards};
+use crate::run::trial::shards::{Finished, StoppedAtLimit, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
 use crate::shard::{ShardOutput, ShardSpec};
 use crate::ui::TrialBar;
@@ -54,21 +54,31 @@ pub(crate) struct TrialParams<'a> {
 }
 
 /// Runs one pass, and notes in its result any server that ended by itself. A load on this machine is ended early if it
-/// would fill the disk or the memory.
+/// would fill the disk or the memory. An external server on which a load was stopped at a limit gets no further pass.
 pub(crate) async fn run_pass(
     testbed: &Testbed,
     benchmark: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
 ) -> anyhow::Result<Finished> {
+    let request = &benchmark.request;
+    if let Some(earlier) = testbed.stopped_at_limit(request) {
+        return Err(StoppedAtLimit(format!("it got no load, since earlier in this run {earlier}")).into());
+    }
     // With a token of its own, this pass can be ended without stopping the run.
     let stop = testbed.stop.child_token();
     let load = Box::pin(run_with_companions(testbed, benchmark, pass, bar, &stop));
     let finished = match testbed.machines {
         Some(_) => load.await,
-        None => reserve::guard(&testbed.servers, &benchmark.request, pass.profile, load, &stop, bar).await,
+        None => reserve::guard(&testbed.servers, request, pass.profile, load, &stop, bar).await,
     };
-    aftermath::note_ended_servers(finished, testbed.servers.endpoints(&benchmark.request).running).await
+    if let Err(failure) = &finished
+        && let Some(stopped) = failure.downcast_ref::<StoppedAtLimit>()
+    {
+        testbed.full_servers.add(request, &external::given_kinds(testbed, request), stopped);
+        return Err(stopped.clone().into());
+    }
+    aftermath::note_ended_servers(finished, testbed.servers.endpoints(request).running).await
 }
 
 /// Starts the companions that the pass needs, runs its load, and stops the companions again. Of the shards' files, it
@@ -90,6 +100,7 @@ async fn run_with_companions(
     let trial_id = trial_id(output, request, &pass.label);
     let seed = load_seed(testbed.seed, pass.index);
     let mut spec = ShardSpec::new(request, config, pass.profile.clone(), seed, trial_id);
+    spec.guard(request, &external::given_kinds(testbed, request));
     spec.index = pass.index;
     spec.position = pass.position;
     if testbed.machines.is_none() {

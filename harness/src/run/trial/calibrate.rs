@@ -185,6 +185,7 @@ async fn measure(
         trial_id: 1,
         message_ids: MessageIds::None,
         embedded: true,
+        guarded: Vec::new(),
     };
     let scratch = folder.join("shards").join("calibration");
     let remote = match machines {

@@ -11,7 +11,7 @@ use queuebench_model::{Fact, ServerLimit, Trial};
 use queuebench_testcontainers::{LimitEvidence, ReachedLimit, Running};
 use rustix::process::{Resource, getrlimit};
 
-use super::shards::Finished;
+use super::shards::{Finished, StoppedAtLimit};
 
 /// How much is read of what a server logged during a trial. The cause comes before the errors that it leads to.
 const LOG_BYTES: u64 = 4 << 20;
@@ -128,7 +128,7 @@ impl<'a> LimitWatch<'a> {
     /// Puts a limit that was reached in front of a trial's failure, as its cause. A limit of the machine is preferred
     /// to one of a server. Returns the failure unchanged if it already names a limit, or if none was reached.
     async fn explain_failure(&self, failure: anyhow::Error) -> anyhow::Error {
-        if failure.is::<Limit>() {
+        if failure.is::<Limit>() || failure.is::<StoppedAtLimit>() {
             return failure;
         }
         if let Some(limit) = self.limit_of_machine() {

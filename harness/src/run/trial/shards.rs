@@ -79,6 +79,11 @@ pub(crate) enum ShardFailure {
     TimeLimit(Duration),
 }
 
+/// Why a shard has ended its load: a server that the run did not start is too near a limit.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct StoppedAtLimit(pub(crate) String);
+
 /// How long the shards may take to end after a stop signal.
 pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(45);
 

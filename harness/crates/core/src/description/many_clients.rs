@@ -22,14 +22,14 @@ const WITH_HEAVY_CLIENTS: ClientLimits = ClientLimits { producers: 1_024, consum
 const FURTHER_FILES: u64 = 64;
 
 /// What one shard opens in the course of a trial.
-struct ShardSize {
-    topics: u32,
-    producers: u32,
-    consumers: u32,
+pub(crate) struct ShardSize {
+    pub(crate) topics: u32,
+    pub(crate) producers: u32,
+    pub(crate) consumers: u32,
 }
 
 impl ShardSize {
-    fn from_profile(profile: &Profile) -> Self {
+    pub(crate) fn from_profile(profile: &Profile) -> Self {
         let workload = &profile.workload;
         let groups = u32::from(workload.topics) * u32::from(workload.reading_groups());
         let members = u32::try_from(profile.members_of_group()).unwrap_or(u32::MAX);

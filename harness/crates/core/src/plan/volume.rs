@@ -23,6 +23,23 @@ impl Profile {
         Some(self.planned_messages(phase)? * self.message_bytes(phase)? as f64)
     }
 
+    /// Returns the runs of phases whose messages are on the server together. A phase with consumers empties a server,
+    /// unless it `keeps_processed` messages.
+    pub fn kept_together(&self, keeps_processed: bool) -> impl Iterator<Item = &[Phase]> {
+        self.phases.split(move |phase| !keeps_processed && self.consumes_in(phase))
+    }
+
+    /// Returns the most bytes that the open phases leave on a server at one time.
+    #[expect(clippy::cast_possible_truncation, reason = "a number of bytes")]
+    pub(crate) fn most_kept_bytes(&self, keeps_processed: bool) -> u64 {
+        let mut most = 0;
+        for phases in self.kept_together(keeps_processed) {
+            let bytes: f64 = phases.iter().filter_map(|phase| self.planned_bytes(phase)).sum();
+            most = most.max(bytes as u64);
+        }
+        most
+    }
+
     /// Returns how many messages an open phase sends. Returns `None` for a closed phase, or if the trace cannot be
     /// read.
     pub fn planned_messages(&self, phase: &Phase) -> Option<f64> {

@@ -16,6 +16,7 @@ use super::blocks::Blocks;
 use super::in_flight::Sent;
 use super::outcomes::OutcomeTracker;
 use super::pacer::DueSlot;
+use crate::allowance::Allowance;
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, Stamp, message_id};
 use crate::ledger::Sends;
@@ -44,6 +45,8 @@ pub(super) struct Sender<P> {
     message_ids: MessageIds,
     users_messages: Option<Messages>,
     stamp: Stamp,
+    /// Present if the server belongs to somebody else, and shows a limit in bytes.
+    allowance: Option<Arc<Allowance>>,
     /// The sequence number of the next message.
     sequence: u64,
     id_buffers: Blocks,
@@ -121,6 +124,7 @@ impl<P: Publisher> Sender<P> {
             message_ids: config.message_ids,
             users_messages: config.user_code.messages.clone(),
             stamp: config.profile.workload.stamp,
+            allowance: if spec.allowance.is_limited() { Some(Arc::clone(&spec.allowance)) } else { None },
             sequence: 0,
             id_buffers: Blocks::for_one_of(producers),
             key_buffers: Blocks::for_one_of(producers),
@@ -190,6 +194,14 @@ impl<P: Publisher> Sender<P> {
     /// use it. Returns `None` if the outcome is still to come.
     pub(super) async fn send(&mut self, next: ScheduledSend) -> Result<Option<u32>, PublishError> {
         let (message, sent) = self.prepare(&next, None);
+        if let Some(allowance) = &self.allowance
+            && !allowance.admits(message.key.len() + message.payload.len())
+        {
+            // The allowance has ended the load, and the halt follows in a moment.
+            self.pause();
+            self.settlement.settle(sent, Outcome::Rejected(RejectReason::NotSent), clock::now());
+            return Ok(Some(next.place));
+        }
         // "Quietly" means without waking consumers in this process. They are woken later, once for many messages.
         match self.publisher.publish_quietly(message, Token(u64::from(next.place))).await {
             Ok(Submitted::Pending) => Ok(None),

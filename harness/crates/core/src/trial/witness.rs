@@ -108,6 +108,7 @@ fn witness_config(main_config: &TrialConfig, rate: u64, topics: usize) -> TrialC
         user_code: UserCode::default(),
         load_end: LoadEnd::default(),
         counters: Arc::default(),
+        allowance: Arc::default(),
         ..main_config.clone()
     }
 }

@@ -96,7 +96,7 @@ impl<C: Client> Access for Members<C> {
     }
 
     fn is_stopped(&self) -> bool {
-        self.target.allowance.is_exhausted()
+        self.target.allowance.reason().is_some()
     }
 
     fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>> {

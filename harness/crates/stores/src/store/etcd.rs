@@ -8,6 +8,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use queuebench_harness::allowance::Allowance;
+use queuebench_queue::guest::limits::stopped_at_reply;
 use tonic::Status;
 
 use super::Target;
@@ -19,7 +21,7 @@ use super::etcd_messages::{
 use super::leader::{Claim, GivenUp, Leader};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 use connections::{Connections, within};
-use errors::{describe, failure, is_of_connection, is_unsupported, is_withheld};
+use errors::{describe, failure, is_of_connection, is_unsupported, is_withheld, says_full};
 
 mod connections;
 mod errors;
@@ -27,7 +29,7 @@ mod examine;
 mod space;
 
 pub(super) use examine::examine;
-pub(super) use space::{Allowance, within_quota};
+pub(super) use space::within_quota;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -53,7 +55,7 @@ pub(super) struct EtcdClient {
 
 impl Client for EtcdClient {
     async fn connect(target: &Target, lanes: u32) -> Result<Self, String> {
-        let Target { config, access, allowance } = target;
+        let Target { config, access, .. } = target;
         let each = lanes.div_ceil(config.clients_per_connection.max(1)).max(1);
         let connections =
             Connections::open(config, access, each).await.map_err(|status| describe(&status))?;
@@ -65,7 +67,7 @@ impl Client for EtcdClient {
             status_error: RefCell::default(),
             is_limited: Cell::new(false),
             is_imitation: Cell::new(false),
-            allowance: access.guards_quota.then(|| Arc::clone(allowance)),
+            allowance: target.guarding_allowance(),
             own_key: Bytes::from(format!("{}/", config.prefix)),
         };
         let ask = async |member| client.claim(member).await;
@@ -93,7 +95,14 @@ impl Client for EtcdClient {
         let error =
             match self.leader.answer(request.addressee(), self.connections.timeout, exchange, &ask).await {
                 Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(status)) => failure(&status, is_write),
+                Ok(Err(status)) => {
+                    if let Some(allowance) = &self.allowance
+                        && says_full(&status)
+                    {
+                        allowance.stop_load(stopped_at_reply("etcd", status.message()));
+                    }
+                    failure(&status, is_write)
+                }
                 Err(why @ GivenUp::LeaderChanged) => return Err(why.error(is_write)),
                 Err(why @ GivenUp::TimedOut) => why.error(is_write),
             };

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -11,7 +12,9 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Method, Request as HttpRequest, StatusCode, header};
+use queuebench_harness::allowance::Allowance;
 use queuebench_harness::line::{Sender, ask, open};
+use queuebench_queue::guest::limits::stopped_at_reply;
 use serde::Deserialize;
 
 use super::Target;
@@ -31,6 +34,8 @@ pub(super) struct HttpClient {
     leader: Leader,
     connections: Vec<RefCell<LaneConnections>>,
     timeout: Duration,
+    /// Present if the load must end when the store says that it is full.
+    allowance: Option<Arc<Allowance>>,
 }
 
 #[derive(Deserialize)]
@@ -63,7 +68,8 @@ impl Pair<'_> {
 }
 
 impl Client for HttpClient {
-    async fn connect(Target { config, .. }: &Target, lanes: u32) -> Result<Self, String> {
+    async fn connect(target: &Target, lanes: u32) -> Result<Self, String> {
+        let config = &target.config;
         let members: Vec<Rc<str>> = config.endpoints.iter().map(|e| Rc::from(e.as_str())).collect();
         if members.is_empty() {
             return Err("there is no endpoint".to_owned());
@@ -73,6 +79,7 @@ impl Client for HttpClient {
             members,
             connections: (0..lanes).map(|_| RefCell::default()).collect(),
             timeout: Duration::from_millis(config.timeout_ms),
+            allowance: target.guarding_allowance(),
         };
         client.leader.wait_for_first(client.timeout, async |member| client.claim(member).await).await?;
         Ok(client)
@@ -148,6 +155,12 @@ impl HttpClient {
         // The response is complete, so the connection can be reused.
         let mut line = self.connections[lane as usize].borrow_mut();
         *(if serializable { &mut line.own } else { &mut line.leader }) = Some((target, sender));
+        if parts.status == StatusCode::INSUFFICIENT_STORAGE
+            && let Some(allowance) = &self.allowance
+        {
+            allowance
+                .stop_load(stopped_at_reply("the store", &crate::rejections::quote(parts.status, &body)));
+        }
         read(request, parts.status, &parts.headers, &body)
     }
 

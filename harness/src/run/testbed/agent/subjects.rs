@@ -29,7 +29,7 @@ impl Subjects {
             load_platform: None,
             version: if versions.is_empty() { None } else { Some(versions.join(" + ")) },
             settings: visible_settings(&config),
-            admission: admit(&config, &target.request, profile, true).await,
+            admission: admit(&config, &target.request, profile, target.request.backend.server_kinds()).await,
         })
     }
 

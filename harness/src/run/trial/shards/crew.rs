@@ -15,7 +15,7 @@ use queuebench_harness::trial::LEAD_NS;
 use queuebench_testcontainers::Cores;
 use tokio::sync::mpsc;
 
-use super::{STOP_LIMIT, ShardFailure, TrialContext};
+use super::{STOP_LIMIT, ShardFailure, StoppedAtLimit, TrialContext};
 use crate::run::experiment::{Isolation, time_limit};
 use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
 use crate::run::trial::remote::RemoteTrial;
@@ -271,6 +271,8 @@ impl<'a> Crew<'a> {
                 bar.warn(&text);
                 self.warnings.push(text);
             }
+            // The other shards must stop too, and the shard's own failure comes only after it has removed its topics.
+            Event::StoppedAtLimit { reason } => self.fail(StoppedAtLimit(reason).into()),
             Event::Sample { caption, values } => {
                 bar.show_values(format!("{caption} of {}", self.spec.subject), &values);
             }

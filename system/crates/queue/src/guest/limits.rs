@@ -298,7 +298,10 @@ impl GaugedServer {
             Resource::Memory | Resource::Storage => 0,
             Resource::Connections => {
                 let ConnectionsOf { topic, producer, consumer } = self.connections;
-                demand.open_topics * topic + demand.producers * producer + demand.consumers * consumer + demand.gauges
+                demand.open_topics * topic
+                    + demand.producers * producer
+                    + demand.consumers * consumer
+                    + demand.gauges
             }
             Resource::Streams => demand.new_topics,
             Resource::Groups(_) => demand.new_groups,
@@ -315,7 +318,8 @@ mod tests {
         let clients = Limit::new(Resource::Connections, "`maxclients`", 100, Some(5));
         assert_eq!(clients.hazard(70), None);
         let refusal = clients.hazard(71).unwrap();
-        let figures = "needs 71 connections, and has room for 70 within 75% of `maxclients` (5 of 100 in use)";
+        let figures =
+            "needs 71 connections, and has room for 70 within 75% of `maxclients` (5 of 100 in use)";
         assert!(refusal.contains(figures), "{refusal}");
         assert_eq!(Limit { used: Some(90), ..clients }.hazard(0), None, "a load that opens none");
     }
@@ -323,7 +327,9 @@ mod tests {
     #[test]
     fn a_server_that_is_too_full_gets_no_load_however_small() {
         let memory = |used| Limit::new(Resource::Memory, "`maxmemory`", 8 << 20, used);
-        assert!(memory(Some(6 << 20)).hazard(0).unwrap().contains("over 75% of `maxmemory` (6.0 MiB of 8.0 MiB"));
+        assert!(
+            memory(Some(6 << 20)).hazard(0).unwrap().contains("over 75% of `maxmemory` (6.0 MiB of 8.0 MiB")
+        );
         assert_eq!(memory(None).hazard(6 << 20), None);
         assert!(memory(None).hazard(7 << 20).unwrap().contains("the use cannot be read"));
     }

@@ -166,7 +166,8 @@ mod tests {
 
     #[test]
     fn a_stream_at_the_limit_that_we_gave_it_is_no_full_server() {
-        let answer = br#"{"error":{"code":503,"err_code":10077,"description":"maximum bytes exceeded"},"seq":0}"#;
+        let answer =
+            br#"{"error":{"code":503,"err_code":10077,"description":"maximum bytes exceeded"},"seq":0}"#;
         assert!(says_server_full(answer, false) && !says_server_full(answer, true));
     }
 

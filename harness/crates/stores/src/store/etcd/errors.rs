@@ -46,6 +46,11 @@ pub(super) fn wants_login(status: &Status) -> bool {
     LOGIN_ERRORS.contains(&status.message())
 }
 
+/// Whether the database has reached its quota.
+pub(super) fn says_full(status: &Status) -> bool {
+    status.message().ends_with("database space exceeded")
+}
+
 /// Whether the server lacks this call, or this form of it.
 pub(super) fn is_unsupported(status: &Status) -> bool {
     status.code() == Code::Unimplemented || status.message() == UNSUPPORTED_TRANSACTION

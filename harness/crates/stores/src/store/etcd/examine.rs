@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use queuebench_queue::guest::Findings;
+use queuebench_queue::guest::limits::FILL_PERCENT;
 use tonic::Status;
 
 use super::connections::Connections;
 use super::errors::{describe, is_forbidden, is_of_connection, is_unsupported, is_withheld, wants_login};
-use super::space::{FILL_PERCENT, Space};
+use super::space::Space;
 use super::{HASH, RANGE, STATUS, TXN};
 use crate::store::etcd_messages::{
     HashKvRequest, HashKvResponse, RangeRequest, RangeResponse, StatusRequest, StatusResponse, TxnRequest,

@@ -1,16 +1,15 @@
 //! Keeps a load from filling an etcd that the run did not start.
 //!
 //! At its quota etcd refuses the writes of every application, until an operator compacts, defragments and clears the
-//! alarm. A fast load fills a small quota between two readings of the size. So the clients charge each write to an
-//! [`Allowance`] before they send it, and the readings only renew that allowance.
+//! alarm. So the clients charge each write to the trial's allowance, which the readings here renew.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use futures_util::future::join_all;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use queuebench_queue::guest::limits;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -20,12 +19,8 @@ use super::errors::{describe, is_forbidden, is_withheld};
 use crate::store::Target;
 use crate::store::etcd_messages::{StatusRequest, StatusResponse};
 
-/// The share of its quota up to which a load may fill the database.
-pub(super) const FILL_PERCENT: u64 = 75;
 /// Between two readings. etcd's size shows a write within 100 ms.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// What etcd stores beside a key and its value, rounded up.
-const OVERHEAD_BYTES: u64 = 128;
 
 /// One member's database, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,12 +70,18 @@ impl Space {
 
     /// What a load may still add.
     pub(super) fn room(self) -> u64 {
-        (self.quota / 100 * FILL_PERCENT).saturating_sub(self.size)
+        limits::room(self.quota, self.size)
     }
 
     /// How an operator makes room.
     pub(super) fn remedy(self) -> &'static str {
         if self.in_use < self.size / 2 { "defragment it" } else { "compact and defragment it" }
+    }
+
+    /// Says that a load was stopped short of the quota, after this reading.
+    fn stopped_short(self) -> String {
+        let ways_out = format!("send fewer bytes, {}", self.remedy());
+        limits::stopped_short("etcd's database", "its quota", &format!("{self} at the last look"), &ways_out)
     }
 }
 
@@ -92,61 +93,10 @@ impl fmt::Display for Space {
     }
 }
 
-/// The bytes that the clients of one shard may write. It has no limit unless [`within_quota`] sets one.
-#[derive(Debug)]
-pub(in crate::store) struct Allowance {
-    /// The most that `sent` may reach.
-    ceiling: AtomicU64,
-    sent: AtomicU64,
-    /// The part of `sent` that is no longer in flight.
-    settled: AtomicU64,
-    exhausted: CancellationToken,
-}
-
-impl Default for Allowance {
-    fn default() -> Self {
-        Self {
-            ceiling: u64::MAX.into(),
-            sent: 0.into(),
-            settled: 0.into(),
-            exhausted: CancellationToken::new(),
-        }
-    }
-}
-
-/// A write in flight.
-pub(super) struct Charge<'a> {
-    allowance: &'a Allowance,
-    bytes: u64,
-}
-
-impl Allowance {
-    pub(in crate::store) fn is_exhausted(&self) -> bool {
-        self.exhausted.is_cancelled()
-    }
-
-    /// Admits a write with this many bytes of key and value, or ends the trial.
-    pub(super) fn charge(&self, bytes: usize) -> Option<Charge<'_>> {
-        // A page of the database may stay half empty.
-        let bytes = 2 * (bytes as u64 + OVERHEAD_BYTES);
-        if self.sent.fetch_add(bytes, Ordering::Relaxed) + bytes > self.ceiling.load(Ordering::Relaxed) {
-            self.exhausted.cancel();
-            return None;
-        }
-        Some(Charge { allowance: self, bytes })
-    }
-}
-
-impl Drop for Charge<'_> {
-    fn drop(&mut self) {
-        self.allowance.settled.fetch_add(self.bytes, Ordering::Relaxed);
-    }
-}
-
-/// Runs one of a trial's `shards`, and stops it before the database is too full.
+/// Runs one of a trial's `shards`, whose allowance stops it before the database is too full.
 ///
 /// # Errors
-/// Those of the trial, and when it was stopped for that reason.
+/// Those of the trial, and when the size cannot be read.
 pub(in crate::store) fn within_quota<T>(
     target: &Target,
     shards: u64,
@@ -166,27 +116,14 @@ pub(in crate::store) fn within_quota<T>(
     let Some(fullest) = first.iter().flatten().min_by_key(|space| space.room()) else {
         return trial(stop);
     };
-    let allowance = &target.allowance;
-    allowance.ceiling.store(fullest.room() / shards, Ordering::Relaxed);
+    target.allowance.renew(fullest.room() / shards, fullest.stopped_short());
     let runtime = on_this_thread()?;
     let ended = stop.child_token();
-    let result = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let renewing = allowance.exhausted.run_until_cancelled(renew(target, &first, shards));
-            block_on_local(&runtime, ended.run_until_cancelled(renewing));
-            ended.cancel();
-        });
+    std::thread::scope(|scope| {
+        scope.spawn(|| block_on_local(&runtime, ended.run_until_cancelled(renew(target, &first, shards))));
         let _ends_the_thread = ended.drop_guard_ref();
-        trial(&ended)
-    });
-    if allowance.is_exhausted() {
-        bail!(
-            "the load was stopped before etcd's database reached {FILL_PERCENT}% of its quota ({fullest} before \
-             this trial): send fewer bytes, {}, or pass --allow-harm",
-            fullest.remedy()
-        );
-    }
-    result
+        trial(stop)
+    })
 }
 
 /// Renews the allowance from each reading, and never returns. Without a reading the allowance stays as it is.
@@ -197,17 +134,19 @@ async fn renew(target: &Target, first: &[Option<Space>], shards: u64) {
             Err(_) => tokio::time::sleep(INTERVAL).await,
         }
     };
-    let room_of = async |(member, first): (usize, &Option<Space>)| {
-        let first = (*first)?;
-        Some(Space::read(&connections, member, Some(first.quota)).await.ok()??.room())
-    };
     loop {
         // The next reading shows these bytes. It may not show any that are sent or settled later.
-        let settled = target.allowance.settled.load(Ordering::Relaxed);
+        let settled = target.allowance.settled();
         tokio::time::sleep(INTERVAL).await;
-        let rooms = join_all(first.iter().enumerate().map(&room_of)).await;
-        if let Some(room) = rooms.into_iter().flatten().min() {
-            target.allowance.ceiling.store(settled + room / shards, Ordering::Relaxed);
+        let mut readings = Vec::new();
+        for (member, first) in first.iter().enumerate() {
+            if let Some(first) = first {
+                readings.push(Space::read(&connections, member, Some(first.quota)));
+            }
+        }
+        let spaces = join_all(readings).await.into_iter().filter_map(|reading| reading.ok()?);
+        if let Some(fullest) = spaces.min_by_key(|space| space.room()) {
+            target.allowance.renew(settled + fullest.room() / shards, fullest.stopped_short());
         }
     }
 }

@@ -163,7 +163,12 @@ impl Server {
             limits.push(Limit::new(resource, of_server, most, jetstream["stats"][field].as_u64()));
         }
         if let Some(most) = limit_at(&page["max_connections"]) {
-            limits.push(Limit::new(Resource::Connections, "`max_connections`", most, page["connections"].as_u64()));
+            limits.push(Limit::new(
+                Resource::Connections,
+                "`max_connections`",
+                most,
+                page["connections"].as_u64(),
+            ));
         }
     }
 
@@ -212,14 +217,18 @@ impl Gauge for Server {
                     self.add_stream(&account, &mut reading.limits).await?;
                 }
             } else {
-                reading.unread.push("the account's limits cannot be read without the right to `$JS.API.INFO`");
+                reading
+                    .unread
+                    .push("the account's limits cannot be read without the right to `$JS.API.INFO`");
             }
             if self.has_monitor
                 && let Some(page) = self.monitor_page().await
             {
                 self.add_server(&page.map_err(failed)?, &mut reading.limits);
             } else if self.reservable.is_some() {
-                reading.unread.push("`max_connections` and what other accounts store cannot be read without `monitor_url`");
+                reading.unread.push(
+                    "`max_connections` and what other accounts store cannot be read without `monitor_url`",
+                );
             } else {
                 reading.unread.push("the server's own limits cannot be read without `monitor_url`");
             }

@@ -90,7 +90,12 @@ impl Cluster {
         }
         if let (Some(&at_first), Some(free)) = (self.disks.get(name), disk_above_alarm(node)) {
             let setting = format!("the free disk above `disk_free_limit` on {name}");
-            limits.push(Limit::new(Resource::Storage, setting, at_first, Some(at_first.saturating_sub(free))));
+            limits.push(Limit::new(
+                Resource::Storage,
+                setting,
+                at_first,
+                Some(at_first.saturating_sub(free)),
+            ));
         }
         if let Some(most @ 1..) = node["fd_total"].as_u64() {
             let setting = format!("the limit on open files on {name}");

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use lapin::{BasicProperties, Event};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{BasicProperties, Event};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

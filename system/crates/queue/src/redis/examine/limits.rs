@@ -67,7 +67,12 @@ impl Node {
             Some(most) => {
                 let of_cluster = self.number(info, "cluster_connections").unwrap_or(0);
                 let used = self.number(info, "connected_clients").map(|clients| clients + of_cluster);
-                reading.limits.push(Limit::new(Resource::Connections, format!("`maxclients`{place}"), most, used));
+                reading.limits.push(Limit::new(
+                    Resource::Connections,
+                    format!("`maxclients`{place}"),
+                    most,
+                    used,
+                ));
             }
         }
     }
