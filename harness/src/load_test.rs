@@ -392,6 +392,12 @@ impl LoadTest {
             })
     }
 
+    /// Copies the payload and trace files of the [profile](Self::profile) into the run's [folder](Report::folder), with their
+    /// modes. Without this call, the folder has only their names and hashes.
+    pub fn keep_inputs(self) -> Self {
+        self.flags(["--keep-inputs"])
+    }
+
     /// Adds any other flags of the command, like `["--via", "native", "--concurrency", "8"]`.
     pub fn flags(mut self, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
         let words = words.into_iter().map(|word| word.as_ref().to_owned());

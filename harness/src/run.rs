@@ -27,11 +27,15 @@
 //! A *subject* is a system under test. A *part* is a point together with its journal. A *stage* is one go through the
 //! engine: the first trials, the search for headroom, or the soak test.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::rc::Rc;
 
+use anyhow::Context as _;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{self, Axis, POINTS_FOLDER};
+use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::ui::Ui;
@@ -108,7 +112,7 @@ async fn run_on(
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
     let forecast = experiment::preview::forecast(&experiment);
-    // The points move into the parts, so that a trace's memory can be freed once its copy is in the run's folder.
+    // The points move into the parts, so that a trace's memory can be freed once its copy is written.
     let points = std::mem::take(&mut experiment.points);
     let whole = begin_journal(&experiment, machines.as_deref(), ui).await?;
     let output = Rc::clone(&whole.output);
@@ -118,7 +122,7 @@ async fn run_on(
     for remark in write_profiles(&experiment, sweep.as_ref(), &parts)? {
         ui.say(&remark);
     }
-    share_traces(&mut parts)?;
+    let _traces = share_traces(&mut parts)?;
     for part in &mut parts {
         part.journal.warn(experiment.notes.clone());
     }
@@ -233,37 +237,52 @@ fn write_profiles(
     parts: &[Part],
 ) -> anyhow::Result<Vec<String>> {
     let Experiment { axes, repeat, .. } = experiment;
-    let Some(whole) = sweep else {
-        let Part { point, journal } = &parts[0];
-        return folder_profile::Writer::new(&journal.folder, repeat).finish(
-            &point.profile,
-            &point.subjects,
-            axes,
-        );
-    };
+    let whole = sweep.unwrap_or(&parts[0].journal);
     let mut writer = folder_profile::Writer::new(&whole.folder, repeat);
+    let mut remarks = Vec::new();
+    if experiment.keep_inputs {
+        let loads: Vec<_> = parts.iter().map(|part| &part.point.profile).collect();
+        remarks = writer.keep_inputs(&experiment.profile, &loads)?;
+    }
+    if sweep.is_none() {
+        let point = &parts[0].point;
+        writer.finish(&point.profile, &point.subjects, axes)?;
+        return Ok(remarks);
+    }
     for (number, Part { point, journal }) in (1..).zip(parts) {
         writer.write_point(&journal.folder, number, point)?;
     }
-    writer.finish(&experiment.profile, &experiment.subjects, axes)
+    writer.finish(&experiment.profile, &experiment.subjects, axes)?;
+    Ok(remarks)
 }
 
-/// Copies each trace (a file of recorded traffic to replay) into the run's folder, and makes the profiles name the
-/// copy. Points with the same trace and the same phases share one copy.
-fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
+/// Writes each trace (a file of recorded traffic to replay) in the form that the trials load, and makes the profiles name that
+/// copy. Points with the same trace and the same phases share one. The copies last as long as the returned folders.
+fn share_traces(parts: &mut [Part]) -> anyhow::Result<Vec<TempDir>> {
+    let mut folders = Vec::new();
     let mut copies = Vec::new();
-    for Part { point, journal } in parts {
+    for Part { point, .. } in parts {
         let profile = &mut point.profile;
+        if profile.workload.trace.is_none() {
+            continue;
+        }
         // What a point reads from a trace depends on its phases too.
         let reading = (profile.workload.trace.clone(), profile.phases.clone());
         if let Some((_, copy)) = copies.iter().find(|(known, _)| *known == reading) {
             profile.workload.trace.clone_from(copy);
         } else {
-            profile.share_trace(&journal.folder.path().join("shards"))?;
+            // The folder of a killed run may be forwarded too, so the copy lies elsewhere.
+            let folder = tempfile::Builder::new()
+                .prefix("qb-trace-")
+                .permissions(Permissions::from_mode(0o700))
+                .tempdir();
+            let folder = folder.context("cannot create a temporary folder for the trace")?;
+            profile.share_trace(folder.path())?;
+            folders.push(folder);
             copies.push((reading, profile.workload.trace.clone()));
         }
     }
-    Ok(())
+    Ok(folders)
 }
 
 /// Runs the first trials of all parts together, and then each part's search for headroom and soak test.

@@ -36,7 +36,7 @@ use crate::whole_file;
 mod operated;
 mod origin;
 
-pub(crate) use origin::{Origin, files_of};
+pub(crate) use origin::Origin;
 
 pub use queuebench_harness::shard_output::ShardOutput;
 

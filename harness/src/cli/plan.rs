@@ -58,6 +58,7 @@ impl Plan {
         if is_modest || self.rate.is_some() {
             modest_load::set_rate(&mut profile, self.rate.unwrap_or(modest_rate))?;
         }
+        profile.check_inputs()?;
         profile.check_files()?;
         let mut place = ServerOptions::default();
         self.place.fill(&mut place);

@@ -49,6 +49,7 @@ impl Profiles {
             },
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;
+                profile.check_inputs()?;
                 let (longest, trace) = profile.check_files_verbose(&mut say)?;
                 checks::check_profile(&profile, longest, Remarks(&say))?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));

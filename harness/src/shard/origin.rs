@@ -1,10 +1,9 @@
 //! What a shard without a runner records about its plan and its machine, so that `merge` can check and report them.
 
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use jiff::Timestamp;
-use queuebench_harness::profile::{Payload, Profile};
 use queuebench_model::Settings;
 use queuebench_reports::record::Environment;
 use serde::{Deserialize, Serialize};
@@ -63,10 +62,13 @@ fn backend_name(config: &Value) -> &str {
 fn hash_load(spec: &ShardSpec) -> anyhow::Result<u64> {
     let mut hash = Xxh3::new();
     let mut profile = spec.profile.clone();
-    for (path, limit) in files_of(&mut profile) {
-        hash_file(path, limit, &mut hash)?;
+    for (path, limit) in profile.input_files_with_limits() {
+        hash_file(&path, limit, &mut hash)?;
+    }
+    for path in profile.input_files_mut() {
         path.clear();
     }
+    profile.inputs.clear();
     hash.update(&serde_json::to_vec(&(profile, spec.message_ids))?);
     Ok(hash.digest())
 }
@@ -87,18 +89,4 @@ fn hash_file(path: &Path, limit: u64, hash: &mut Xxh3) -> std::io::Result<()> {
         let length = bytes.len();
         file.consume(length);
     }
-}
-
-/// The files that a plan reads, each with the most bytes that it takes.
-pub(crate) fn files_of(profile: &mut Profile) -> impl Iterator<Item = (&mut PathBuf, u64)> {
-    let of_phases = profile.phases.iter().filter_map(|phase| phase.payload.as_ref());
-    let of_users = profile.users.iter().filter_map(|user| user.payload.as_ref());
-    // Among the input files, those of the payloads come first, and in this order. All others are read whole.
-    let mut limits = Vec::new();
-    for payload in of_phases.chain(of_users).chain([profile.workload.payload()]) {
-        if let Payload::File { size, .. } = payload {
-            limits.push(size.map_or(u64::MAX, |size| size.0));
-        }
-    }
-    profile.input_files_mut().into_iter().zip(limits.into_iter().chain(std::iter::repeat(u64::MAX)))
 }

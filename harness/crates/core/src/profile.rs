@@ -25,6 +25,8 @@ mod extension;
 mod fault;
 mod files;
 mod import;
+mod inline_values;
+mod input;
 mod k6;
 mod keys;
 mod message;
@@ -53,9 +55,11 @@ pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
+pub use inline_values::{EXPECT, HIDDEN, hide_expectation};
+pub use input::InputFile;
 pub use keys::Keys;
 pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid, json_in, placeholder_in, uuid_of};
-pub use message::{MessageOutline, MessageSet, MessageSource, is_credential};
+pub use message::{MessageOutline, MessageSet, MessageSource, is_credential, message_files};
 pub use message_ids::MessageIds;
 pub use payload::Payload;
 pub(crate) use payload::fitted;
@@ -143,6 +147,9 @@ pub struct Profile {
     /// The tables `[subjects.NAME]`: each system's settings, where they differ from its defaults.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub subjects: IndexMap<String, toml::Table>,
+    /// The tables `[[input]]`: the files that a run has read, with their hashes.
+    #[serde(rename = "input", default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<InputFile>,
     /// The text that the profile was parsed from.
     #[serde(skip)]
     pub(crate) source: error::Source,
@@ -260,6 +267,7 @@ impl Profile {
         if let Some(folder) = path.parent() {
             profile.resolve_paths(folder);
         }
+        profile.take_inline_values(path, &text)?;
         profile.drop_keys_that_trace_lacks(&mut remark)?;
         Ok(profile)
     }

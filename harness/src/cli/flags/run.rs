@@ -15,7 +15,7 @@ use crate::metrics::parse_address;
 use crate::run::experiment::assignment::Assignment;
 use crate::run::experiment::gate_options::GateOptions;
 use crate::run::experiment::scenario::Scenario;
-use crate::run::experiment::{RUNS_FOLDER, Request};
+use crate::run::experiment::{RUNS_FOLDER, Request, input_hashes};
 
 /// Flags shared by `compare`, `run` and `capacity`.
 #[derive(Debug, Args)]
@@ -71,6 +71,14 @@ pub(crate) struct RunFlags {
     /// Where run folders go
     #[arg(long, value_name = "DIR", default_value = RUNS_FOLDER)]
     out: Option<PathBuf>,
+    /// Copy the message, payload and trace files into the run's folder, with their modes. Without it, the folder has only
+    /// their names and hashes
+    #[arg(long)]
+    keep_inputs: bool,
+    /// Refuse a message, payload or trace file unless its SHA-256 begins with one of these. The command in a report has
+    /// them, so that it repeats the same load. May be given more than once
+    #[arg(long, value_name = "HEX", value_parser = input_hashes::parse)]
+    input_hash: Vec<String>,
     /// Print the record's summary as JSON, and nothing else, on standard output
     #[arg(long)]
     json: bool,
@@ -103,6 +111,8 @@ impl Recorded<RunFlags> {
         flags.placement.fill(&mut request.placement);
 
         request.allow_programs |= flags.allow_programs;
+        request.keep_inputs |= flags.keep_inputs;
+        request.input_hashes.extend(flags.input_hash);
         request.require.extend(flags.require);
         set_value(&mut request.seed, flags.seed);
         set(&mut request.name, flags.name);

@@ -54,6 +54,7 @@ pub(super) fn check_point(
     check_users(profile, subjects)?;
     check_given_servers(sources, subjects)?;
     check_brokers_of_services(sources, subjects)?;
+    profile.check_inputs()?;
     // Checks the profile's payload and trace files, which also gives the size of the largest message.
     let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
     check_settings(profile, subjects, longest, &|server| sources.is_external(server), remarks)?;

@@ -1,8 +1,7 @@
-//! Writes what repeats a run into its folder: the profile with its subjects, the command, the servers' settings, and
-//! the files of its payloads.
+//! Writes what repeats a run into its folder: the profile with its subjects, the command, and the servers' settings.
 //!
-//! The folder is what a bug report attaches. So it gets no secrets, and the user's own messages lie apart, where they
-//! are easy to remove.
+//! The folder gets forwarded. So it gets no secrets and none of the user's messages. The profile names those files where they
+//! are, with their hashes, unless `--keep-inputs` asks for copies.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,8 @@ use super::secrets;
 
 mod inputs;
 
-use inputs::{Input, Inputs};
+use inputs::Copies;
+pub(crate) use inputs::FOLDER as INPUTS_FOLDER;
 
 pub(super) const FILE: &str = "profile.toml";
 const SERVER_FILE: &str = "server_file";
@@ -43,7 +43,7 @@ pub(crate) struct Repeat {
 pub(crate) struct Writer<'a> {
     run: &'a RunFolder,
     repeat: &'a Repeat,
-    inputs: Inputs,
+    copies: Copies,
     /// Below the run's folder, the first copy of each `server_file`.
     server_files: BTreeMap<PathBuf, String>,
 }
@@ -59,7 +59,19 @@ struct Place<'a> {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(run: &'a RunFolder, repeat: &'a Repeat) -> Self {
-        Self { run, repeat, inputs: Inputs::default(), server_files: BTreeMap::new() }
+        Self { run, repeat, copies: Copies::default(), server_files: BTreeMap::new() }
+    }
+
+    /// Copies the inputs of the run's `profile` into the folder, so that the written profiles name the copies. `loads` are the
+    /// profiles of the points. Returns notes for the user on what was not copied.
+    pub(crate) fn keep_inputs(
+        &mut self,
+        profile: &Profile,
+        loads: &[&Profile],
+    ) -> anyhow::Result<Vec<String>> {
+        let profiles = [loads, &[profile]].concat();
+        self.copies = Copies::make(self.run, &profile.inputs, &profiles)?;
+        Ok(std::mem::take(&mut self.copies.remarks))
     }
 
     /// Writes the profile of a sweep's point, whose `number` counts from 1.
@@ -73,51 +85,56 @@ impl<'a> Writer<'a> {
         self.write(&place, &point.profile, &point.subjects, &self.repeat.point)
     }
 
-    /// Writes the profile of the whole run. Call it after `write_point` for each point. Returns notes for the user on
-    /// which payload and trace files the folder holds.
+    /// Writes the profile of the whole run. Call it after `write_point` for each point.
     pub(crate) fn finish(
         mut self,
         profile: &Profile,
         subjects: &[SubjectRequest],
         axes: &[Axis],
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<()> {
         let command = if axes.is_empty() {
             self.repeat.point.clone()
         } else {
             let values: Vec<_> = axes.iter().map(|axis| self.swept_values(axis)).collect();
             format!("{}{}", self.repeat.sweep, sweep_flags(axes, &values))
         };
-        self.write(&Place { folder: self.run, down: String::new(), up: "" }, profile, subjects, &command)?;
-        Ok(self.inputs.remarks())
+        self.write(&Place { folder: self.run, down: String::new(), up: "" }, profile, subjects, &command)
     }
 
-    /// Joins the values of a swept key with commas. A value that names a file is changed to name the file's copy.
+    /// Joins the values of a swept key with commas. A value that names a file is changed to name it from the folder.
     fn swept_values(&self, axis: &Axis) -> String {
         let mut values = Vec::new();
         for value in &axis.values {
-            values.push(self.value_with_copy(&axis.key, value).unwrap_or_else(|| value.clone()));
+            values.push(self.value_from_folder(&axis.key, value).unwrap_or_else(|| value.clone()));
         }
         values.join(",")
     }
 
-    /// Rewrites a swept value so that it names the copy of its file. Returns `None` if it names no file that was
-    /// copied.
-    fn value_with_copy(&self, key: &str, value: &str) -> Option<String> {
+    /// Rewrites a swept value so that it names its file from the run's folder. Returns `None` if it names no file.
+    fn value_from_folder(&self, key: &str, value: &str) -> Option<String> {
         let path = Path::new(value.trim_matches(['"', '\'']));
         match key.rsplit('.').next()? {
-            "path" => self.inputs.copy_of(path).cloned(),
+            "path" | "message" if !value.starts_with('{') => Some(list_item(self.path_from_folder(path))),
             SERVER_FILE => self.server_files.get(&inputs::identity(path)).cloned(),
-            _ => self.table_with_copy(value),
+            _ => self.table_from_folder(value),
         }
     }
 
-    /// Rewrites a value like `{ kind = "file", path = "order.json" }` so that `path` names the file's copy. Returns
-    /// `None` for any other value, and for a file without a copy.
-    fn table_with_copy(&self, value: &str) -> Option<String> {
+    /// Rewrites a value like `{ kind = "file", path = "order.json" }` so that `path` names the file from the run's
+    /// folder. Returns `None` for any other value.
+    fn table_from_folder(&self, value: &str) -> Option<String> {
         let mut table: toml::Value = value.parse().ok()?;
         let path = table.get_mut("path")?;
-        *path = self.inputs.copy_of(Path::new(path.as_str()?))?.as_str().into();
+        *path = self.path_from_folder(Path::new(path.as_str()?)).into();
         Some(table.to_string())
+    }
+
+    /// The name of an input's copy, or else the input's absolute path.
+    fn path_from_folder(&self, path: &Path) -> String {
+        match self.copies.name_of(path) {
+            Some(name) => name.clone(),
+            None => inputs::identity(path).display().to_string(),
+        }
     }
 
     /// Writes one `profile.toml`, which begins with comments on how to run it.
@@ -128,16 +145,21 @@ impl<'a> Writer<'a> {
         subjects: &[SubjectRequest],
         command: &str,
     ) -> anyhow::Result<()> {
-        // This must come before `copy_inputs`, which would otherwise copy a file of messages that holds a credential.
-        self.inputs.withhold_credentials(profile);
         let mut profile = profile.clone().with_absolute_paths();
+        let subjects = &hide_values(&mut profile, subjects);
         profile.mask_credentials(secrets::HIDDEN);
-        let about_inputs = self.copy_inputs(place, &mut profile)?;
+        self.copies.use_in(&mut profile, Path::new(place.up));
         // The folder has neither the baseline nor a load test's functions, so the gates and faults that need them go.
         profile.gates.retain(|gate| !needs_baseline(gate));
         let has_own_faults = profile.faults.iter().any(|fault| fault.is_own());
         profile.faults.retain(|fault| !fault.is_own());
-        let outside_files = self.replace_subjects(place, &mut profile, subjects)?;
+        let mut outside_files = self.replace_subjects(place, &mut profile, subjects)?;
+        for input in &profile.inputs {
+            // Only a copy has a relative path.
+            if input.path.is_absolute() {
+                outside_files.push(input.path.display().to_string());
+            }
+        }
         let text = toml::to_string(&profile)?;
 
         let mut comments = how_to_repeat(subjects, command);
@@ -145,12 +167,14 @@ impl<'a> Writer<'a> {
             comments.push("It leaves out the faults of `LoadTest::fault_with`.".to_owned());
         }
         if text.contains(secrets::HIDDEN) {
-            comments.push(format!("Put your own secrets in place of {}.", secrets::HIDDEN));
+            comments.push(format!(
+                "Put your own secrets in place of each {} that no [[input]] gives.",
+                secrets::HIDDEN
+            ));
         }
         if self.repeat.has_baseline {
             comments.push("It leaves out the run's --baseline, and the gates that need it.".to_owned());
         }
-        comments.extend(about_inputs);
         for path in outside_files {
             comments.push(format!("It also needs {path}, which this folder does not contain."));
         }
@@ -179,26 +203,6 @@ impl<'a> Writer<'a> {
             profile.subjects.insert(subject.name.clone(), table);
         }
         Ok(outside_files)
-    }
-
-    /// Points the profile at the copies of its payload and trace files. Returns a sentence about each file.
-    fn copy_inputs(&mut self, place: &Place<'_>, profile: &mut Profile) -> anyhow::Result<Vec<String>> {
-        let mut sentences = Vec::new();
-        for path in profile.input_files_mut() {
-            let sentence = match self.inputs.add(self.run, path)? {
-                Input::Copied(name) => {
-                    *path = format!("{}{name}", place.up).into();
-                    format!("{} is a copy of your own data, which may be private.", path.display())
-                }
-                Input::LeftOut(reason) => {
-                    format!("It also needs {}, which this folder does not contain: {reason}.", path.display())
-                }
-            };
-            if !sentences.contains(&sentence) {
-                sentences.push(sentence);
-            }
-        }
-        Ok(sentences)
     }
 
     /// Returns the subject's table without secrets. Copies the `server_file` of the subject and of its children into
@@ -241,6 +245,25 @@ impl<'a> Writer<'a> {
         self.server_files.entry(original).or_insert_with(|| format!("{}{name}", place.down));
         Ok(Some(name))
     }
+}
+
+/// Hides the values that a profile file has given to the profile and its subjects. Returns the subjects without them.
+fn hide_values(profile: &mut Profile, subjects: &[SubjectRequest]) -> Vec<SubjectRequest> {
+    // Only the subjects have what `--set` and `--sweep` did to their tables.
+    profile.subjects =
+        subjects.iter().map(|subject| (subject.name.clone(), subject.overrides.clone())).collect();
+    profile.forget_replaced_values();
+    profile.hide_inline_values();
+    let mut hidden = subjects.to_vec();
+    for subject in &mut hidden {
+        subject.overrides.clone_from(&profile.subjects[&subject.name]);
+    }
+    hidden
+}
+
+/// Quotes a path if a list of swept values would split it.
+fn list_item(path: String) -> String {
+    if path.contains([',', '"', '\'', '{', '[']) { toml::Value::from(path).to_string() } else { path }
 }
 
 /// Returns the comment lines with which a written profile begins, which say how to repeat the run.

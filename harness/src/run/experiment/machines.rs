@@ -17,7 +17,6 @@ use super::resolved::Experiment;
 use super::servers::{ServerOptions, from_this_machine};
 use super::usage::Usage;
 use crate::run::trial::remote::protocol::command::KEEPING;
-use crate::shard::files_of;
 
 /// Spreads a profile with one shard over all hosts of `--on ssh:`.
 pub(super) fn give_each_host_a_shard(
@@ -90,17 +89,16 @@ pub(super) fn files(
     }
     let mut files: Vec<_> = named.into_iter().map(|path| (path, u64::MAX)).collect();
     for point in points {
-        files.extend(input_files(&point.profile));
+        files.extend(point.profile.input_files_with_limits());
     }
     // The original profile may name a file that does not exist, if a flag replaces that file.
-    files.extend(input_files(original).into_iter().filter(|(path, _)| path.is_file()));
+    files.extend(original.input_files_with_limits().into_iter().filter(|(path, _)| path.exists()));
+    for input in &original.inputs {
+        if input.is_profile() {
+            files.push((input.path.clone(), u64::MAX));
+        }
+    }
     files
-}
-
-/// Returns the profile's payload and trace files, each with the most bytes that are read of it.
-fn input_files(profile: &Profile) -> Vec<(PathBuf, u64)> {
-    let mut profile = profile.clone();
-    files_of(&mut profile).map(|(path, limit)| (path.clone(), limit)).collect()
 }
 
 /// Describes the machines of `--on` that run the experiment. Returns `None` if it runs on this machine.

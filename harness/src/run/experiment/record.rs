@@ -2,6 +2,7 @@
 
 use queuebench_harness::clock;
 use queuebench_harness::plan::mix;
+use queuebench_harness::profile::{EXPECT, hide_expectation};
 use queuebench_harness::subject::ClientSettings;
 use queuebench_model::Settings;
 use queuebench_stores::cluster::ClusterConfig;
@@ -23,7 +24,14 @@ pub(crate) fn visible_settings(config: &Value) -> Settings {
         Ok(ClientSettings::Queue(queue)) => (json!(queue)[queue.backend()].take(), &QUEUE_NAMES),
         // The settings of the broker's client are not shown. Most describe a queue that the run would create, and for a
         // service it creates none.
-        Ok(ClientSettings::Service { config, .. }) => (json!(config), &[]),
+        Ok(ClientSettings::Service { config, .. }) => {
+            let mut table = json!(config);
+            if let Some(expectations) = table.get_mut(EXPECT) {
+                let hidden = config.expect.iter().map(|one| hide_expectation(&one.to_string()));
+                *expectations = hidden.collect();
+            }
+            (table, &[])
+        }
         Ok(ClientSettings::Custom(_, settings)) => (settings, &QUEUE_NAMES),
         Ok(ClientSettings::Pipeline { config, strategy, .. }) => {
             let mut table = json!(config);

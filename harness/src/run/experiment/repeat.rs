@@ -108,7 +108,7 @@ fn shared_words(flags: &Flags) -> String {
     names.extend(FAULTS);
     names.extend(["set", "replicas"]);
     names.extend(KeyFlag::in_scope(Scope::Run).map(|flag| flag.key));
-    names.extend(["hold", "data-dir"]);
+    names.extend(["hold", "data-dir", "input-hash"]);
     names.extend(OUTSIDE_THE_PROFILE);
     flags.words(&names)
 }

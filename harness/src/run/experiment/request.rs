@@ -41,6 +41,8 @@ pub(crate) struct Request {
     /// Present if a load test asks.
     pub(crate) caller: Option<Caller>,
     pub(crate) allow_programs: bool,
+    pub(crate) keep_inputs: bool,
+    pub(crate) input_hashes: Vec<String>,
     pub(crate) seed: u64,
     pub(crate) require: Vec<String>,
     pub(crate) name: Option<String>,
@@ -80,6 +82,8 @@ impl Default for Request {
             service: ServiceOptions::default(),
             caller: None,
             allow_programs: false,
+            keep_inputs: false,
+            input_hashes: Vec::new(),
             seed: 1,
             require: Vec::new(),
             name: None,

@@ -25,8 +25,8 @@ use super::request::{Kind, Request};
 use super::resolved::{Experiment, Isolation};
 use super::usage::{Remarks, Usage};
 use super::{
-    capacity, checks, compare, faults, machines, modest_load, pipeline, platform, programs, repeat, service,
-    set, standard, sweep, systems, targets,
+    capacity, checks, compare, faults, input_hashes, machines, modest_load, pipeline, platform, programs,
+    repeat, service, set, standard, sweep, systems, targets,
 };
 
 impl Request {
@@ -70,7 +70,7 @@ impl Request {
         capacity::say_how_read(&self.question.slo, remarks);
         // Copies the profile through TOML, since a clone would keep the whole trace in memory for as long as the run
         // lasts.
-        let profile = toml::Table::try_from(&base.profile)?.try_into()?;
+        let mut profile: Profile = toml::Table::try_from(&base.profile)?.try_into()?;
         let subjects = base.subjects.clone();
 
         let (axes, mut points) = if self.load.sweep.is_empty() {
@@ -81,7 +81,11 @@ impl Request {
         self.complete_points(&mut points, &axes, &draft, remarks)?;
         warn_of_gates(&gates, &points[0].profile, &draft.task, remarks);
 
-        let flags = repeat::settled_flags(&self, &draft, points[0].curve.is_some());
+        input_hashes::note(&mut profile, &mut points)?;
+        input_hashes::check(&self.input_hashes, &points)?;
+
+        let mut flags = repeat::settled_flags(&self, &draft, points[0].curve.is_some());
+        flags.replace("input-hash", input_hashes::of_points(&points));
         let command = repeat::command(&self, &draft, &flags);
         for point in &mut points {
             point.command = command.clone() + &sweep_flags(&axes, &point.values);
@@ -111,6 +115,7 @@ impl Request {
             placement: None,
             whereabouts: self.placement.whereabouts.clone(),
             out: self.out,
+            keep_inputs: self.keep_inputs,
             metrics: self.metrics,
             notes: Vec::new(),
         };

@@ -56,6 +56,8 @@ pub(crate) struct Experiment {
 
     /// Where run folders go.
     pub(crate) out: PathBuf,
+    /// Whether the run's folder gets copies of the files that the load reads.
+    pub(crate) keep_inputs: bool,
     /// The address on which Prometheus gets the counts and latencies.
     pub(crate) metrics: Option<String>,
     /// The command line that repeats the run.

@@ -1,11 +1,10 @@
 //! Hides secrets in a record. Records are meant to be shared, and a profile may hold credentials.
 
+pub(super) use queuebench_harness::profile::HIDDEN;
 use queuebench_harness::profile::{Profile, is_credential};
 use queuebench_harness::subject::Deployment;
 use queuebench_testcontainers::External;
 use serde_json::Value;
-
-pub(super) const HIDDEN: &str = "***";
 
 /// Words that mark a setting as secret, as in `sasl.password`, `ssl.key.pem` or `nkey-seed`. The list is generous:
 /// hiding too much costs a line of the report, hiding too little leaks a password.
@@ -26,16 +25,24 @@ const SECRET_WORDS: &[&str] = &[
     "encryption_key",
 ];
 
-/// The profile as it is recorded, with its secrets hidden.
+/// The profile as it is recorded, without its secrets and the values of messages that its file had.
 pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
     let mut profile = profile.clone();
+    profile.hide_inline_values();
+    serde_json::to_value(without_credentials(&profile)?)
+}
+
+/// The profile with its secrets hidden.
+pub(super) fn without_credentials(profile: &Profile) -> serde_json::Result<Profile> {
+    let mut profile = profile.clone();
     profile.mask_credentials(HIDDEN);
-    let mut value = serde_json::to_value(profile)?;
     // Only `subjects` holds server settings.
-    if let Some(subjects) = value.get_mut("subjects") {
-        hide(subjects);
+    let mut subjects = serde_json::to_value(&profile.subjects)?;
+    hide(&mut subjects);
+    for (name, table) in &mut profile.subjects {
+        *table = serde_json::from_value(subjects[name.as_str()].take())?;
     }
-    Ok(value)
+    Ok(profile)
 }
 
 /// Whether `value` at the dotted `key` is or holds a secret, so that a report must not show a command that sets it.

@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -51,8 +51,11 @@ pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::R
     CommandFolder::remove_old();
     let mut folder = tempfile::Builder::new();
     folder.prefix(NAME_PREFIX).permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    let folder = folder.tempdir().context("cannot create a temporary folder")?;
+    let _lock =
+        CommandFolder(folder.path().to_owned()).lock_for_agent().context("cannot lock a temporary folder")?;
     let mut agent = Agent {
-        folder: folder.tempdir().context("cannot create a temporary folder")?,
+        folder,
         runner: Runner::greet()?,
         subjects: Subjects::default(),
         results: PathBuf::new(),
@@ -160,7 +163,7 @@ impl Agent {
     fn store_chunk(&self, of_runner: &Path, offset: u64, chunk: &[u8]) -> anyhow::Result<()> {
         let path = self.files().copy_of(of_runner);
         let stored = fs::create_dir_all(path.parent().unwrap_or(&path))
-            .and_then(|()| File::options().create(true).write(true).truncate(false).open(&path))
+            .and_then(|()| File::options().create(true).write(true).truncate(false).mode(0o600).open(&path))
             .and_then(|file| file.write_all_at(chunk, offset));
         stored.with_context(|| format!("cannot write {}", path.display()))
     }

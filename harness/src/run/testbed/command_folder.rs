@@ -3,6 +3,7 @@
 //!
 //! | file | writer | content |
 //! |---|---|---|
+//! | `agent` | agent | nothing. It is locked for as long as the agent lives that made the folder |
 //! | `command` | agent | the runner's command, until it is read. It is the command's standard input, and locked for as long as that lives |
 //! | `lease` | agent | the time at which the command gives up its runner |
 //! | `timeout` | agent | how far ahead an agent sets the lease, in nanoseconds |
@@ -26,6 +27,7 @@ use queuebench_harness::profile::RunnerFiles;
 use queuebench_reports::folder::RunFolder;
 
 use crate::metrics::Metrics;
+use crate::run::experiment::folder_profile::INPUTS_FOLDER;
 use crate::run::trial::remote::protocol::command::{
     Command, Ending, KEEPING, Listing, NAME_PREFIX, OUT_FOLDER, State, Version,
 };
@@ -45,12 +47,16 @@ impl CommandFolder {
     }
 
     /// Tidies up after this user's commands whose process is gone. The copies of the runner's files, which may have a
-    /// password, are removed at once. The rest of a folder stays for a day, so that its run can still be fetched.
+    /// password, are removed at once. The rest of a folder stays for a day, so that its run can still be fetched. The
+    /// folder of a killed agent goes at once.
     pub(super) fn remove_old() {
         let Ok(entries) = fs::read_dir(std::env::temp_dir()) else { return };
         for entry in entries.flatten() {
             let name = entry.file_name();
             let Some(Ok(folder)) = name.to_str().map(Self::named) else { continue };
+            if folder.is_of_killed_agent() {
+                folder.remove();
+            }
             if !folder.is_abandoned() {
                 continue;
             }
@@ -64,9 +70,32 @@ impl CommandFolder {
 
     /// Whether this is the folder of one of this user's commands, whose process has ended.
     fn is_abandoned(&self) -> bool {
+        self.is_of_this_user() && self.exists() && self.has_no_process().unwrap_or(false)
+    }
+
+    fn is_of_this_user(&self) -> bool {
         let Ok(found) = fs::symlink_metadata(&self.0) else { return false };
-        let is_ours = found.is_dir() && found.uid() == rustix::process::geteuid().as_raw();
-        is_ours && self.exists() && self.has_no_process().unwrap_or(false)
+        found.is_dir() && found.uid() == rustix::process::geteuid().as_raw()
+    }
+
+    /// Marks the folder as that of a living agent, until the returned file is closed.
+    pub(super) fn lock_for_agent(&self) -> io::Result<File> {
+        // Another agent must not find the file before it is locked.
+        let unlocked = self.0.join("agent.new");
+        let file = File::create(&unlocked)?;
+        file.lock()?;
+        fs::rename(unlocked, self.0.join("agent"))?;
+        Ok(file)
+    }
+
+    /// Whether an agent that launched no command was killed here, and so has left the runner's files behind.
+    fn is_of_killed_agent(&self) -> bool {
+        if !self.is_of_this_user() {
+            return false;
+        }
+        let Ok(lock) = File::open(self.0.join("agent")) else { return false };
+        // The lock is tried first: an agent that launches a command writes the lease before it ends.
+        lock.try_lock_shared().is_ok() && !self.exists()
     }
 
     /// The time since an agent renewed the lease or the command ended, whichever came later.
@@ -256,5 +285,5 @@ fn list_files(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
 
 /// Whether this is a temporary file like `result.json.123.tmp`. The user's files in `inputs` may have any name.
 fn is_being_written(name: &Path) -> bool {
-    name.extension().is_some_and(|end| end == "tmp") && !name.starts_with("inputs")
+    name.extension().is_some_and(|end| end == "tmp") && !name.starts_with(INPUTS_FOLDER)
 }

@@ -12,14 +12,20 @@ const SOURCE: &str = "harness/crates/core/src";
 const KEYS: &str = "| key | meaning |\n|---|---|\n";
 
 /// Each table of a profile: its heading, the file and the type that read it, and its keys that are tables of their own.
-const TABLES: [(&str, &str, &str, &[&str]); 8] = [
-    ("Top level", "profile.rs", "Profile", &["workload", "consumer", "phase", "user", "fault", "subjects"]),
+const TABLES: [(&str, &str, &str, &[&str]); 9] = [
+    (
+        "Top level",
+        "profile.rs",
+        "Profile",
+        &["workload", "consumer", "phase", "user", "fault", "subjects", "input"],
+    ),
     ("`[workload]`", "profile/workload.rs", "Workload", &["trace"]),
     ("`[workload.trace]`", "profile/trace.rs", "Written", &[]),
     ("`[[phase]]`", "profile/phase.rs", "Phase", &[]),
     ("`[consumer]`", "profile/consumer.rs", "Consumer", &["event"]),
     ("`[[consumer.event]]`", "profile/consumer/event.rs", "ConsumerEvent", &[]),
     ("`[[user]]`", "profile/user.rs", "User", &[]),
+    ("`[[input]]`", "profile/input.rs", "InputFile", &[]),
     ("`[[fault]]`", "profile/fault/table.rs", "FaultTable", &[]),
 ];
 

@@ -16,8 +16,10 @@ const SAME_MEMORY: f64 = 0.05;
 /// Two unrelated profiles differ in dozens of keys.
 const KEYS_NAMED_MAX: usize = 6;
 /// Profile keys that do not affect the load.
-const NON_LOAD_KEYS: [&str; 13] = [
+const NON_LOAD_KEYS: [&str; 14] = [
     "differences",
+    // `put_contents_for_paths` brings the hashes into a comparison, where both records have them.
+    "input",
     "subjects",
     "name",
     "description",
@@ -151,21 +153,55 @@ fn is_as_durable(before: &Subject, now: &Subject) -> bool {
 fn differing_keys(a: &Value, b: &Value) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     if !a.is_null() && !b.is_null() {
-        add_differences(&canonical_load(a), &canonical_load(b), "", &mut found);
+        let has_hashes = a["input"].is_array() && b["input"].is_array();
+        let mut load_of_a = canonical_load(a);
+        let mut load_of_b = canonical_load(b);
+        if has_hashes {
+            put_contents_for_paths(&mut load_of_a, &a["input"]);
+            put_contents_for_paths(&mut load_of_b, &b["input"]);
+        }
+        add_differences(&load_of_a, &load_of_b, "", &mut found);
         add_disagreements(&a["subjects"], &b["subjects"], "subjects", &mut found);
     }
     found
 }
 
-/// What a record has in place of a credential.
+/// Replaces each `path` that one of the `inputs` names by the hash of its `content`. A file that has moved then gives the same
+/// load, and one that has changed gives another.
+fn put_contents_for_paths(value: &mut Value, inputs: &Value) {
+    match value {
+        Value::Object(entries) => {
+            let mut all = inputs.as_array().into_iter().flatten();
+            if let Some(input) = all.find(|input| entries.get("path") == Some(&input["path"])) {
+                entries.remove("path");
+                entries.insert("content".to_owned(), input["sha256"].clone());
+            }
+            for entry in entries.values_mut() {
+                put_contents_for_paths(entry, inputs);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                put_contents_for_paths(item, inputs);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// What a record has in place of a credential, or of a value from a profile file.
 const MASKED: &str = "***";
+
+/// Whether only one of the two has hidden text. An older record has the true text, and so does one whose command gave it.
+fn is_hidden_in_one(a: &Value, b: &Value) -> bool {
+    a.to_string().contains(MASKED) != b.to_string().contains(MASKED)
+}
 
 /// `a` and `b` are the values of `key`.
 fn add_differences(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<String>) {
     match (a, b) {
         _ if a == b => {}
-        // A record before 0.1.8 has the true value of a header that is masked today.
-        (Value::String(a), Value::String(b)) if a == MASKED || b == MASKED => {}
+        (Value::String(_), Value::String(_)) if is_hidden_in_one(a, b) => {}
         (Value::Object(of_a), Value::Object(of_b)) => {
             for name in of_a.keys().chain(of_b.keys().filter(|name| !of_a.contains_key(*name))) {
                 add_differences(&a[name], &b[name], &key_below(key, name), found);
@@ -188,7 +224,7 @@ fn add_disagreements(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<Strin
                 add_disagreements(value, &b[name], &key_below(key, name), found);
             }
         }
-        _ if a.is_null() || b.is_null() || a == b => {}
+        _ if a.is_null() || b.is_null() || a == b || is_hidden_in_one(a, b) => {}
         _ => {
             found.insert(key.to_owned());
         }

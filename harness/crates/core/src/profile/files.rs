@@ -161,10 +161,32 @@ impl Profile {
         paths
     }
 
+    /// The same paths, each with the most bytes that the load reads of it.
+    pub fn input_files_with_limits(&self) -> Vec<(PathBuf, u64)> {
+        let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
+        let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
+        let mut files = Vec::new();
+        for payload in of_phases.chain(of_users).chain(&self.workload.payload) {
+            if let Payload::File { path, size } = payload {
+                files.push((path.clone(), size.map_or(u64::MAX, |size| size.0)));
+            }
+        }
+        if let Some(trace) = &self.workload.trace {
+            files.push((trace.path.clone(), u64::MAX));
+        }
+        if let Some(message) = &self.workload.message {
+            files.push((message.path.clone(), u64::MAX));
+        }
+        files
+    }
+
     /// Puts `base` in front of each relative path, also in the subjects' tables.
     pub(super) fn resolve_paths(&mut self, base: &Path) {
         for path in self.input_files_mut() {
             *path = base.join(&path);
+        }
+        for input in &mut self.inputs {
+            input.path = base.join(&input.path);
         }
         for (name, subject) in &mut self.subjects {
             subject_table::resolve_directory(name, subject, base);

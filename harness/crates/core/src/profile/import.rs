@@ -53,6 +53,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         users: Vec::new(),
         faults: Vec::new(),
         subjects: IndexMap::new(),
+        inputs: Vec::new(),
         source: super::error::Source::default(),
     }
 }

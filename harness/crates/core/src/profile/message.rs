@@ -27,6 +27,7 @@ mod template;
 mod uuids;
 
 pub use credentials::is_credential;
+pub use files::message_files;
 use files::{Drafts, FileError};
 pub(crate) use json::json_in;
 pub use outline::MessageOutline;

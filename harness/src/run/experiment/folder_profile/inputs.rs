@@ -1,101 +1,126 @@
-//! Copies the payload and trace files of a run into its folder.
+//! `--keep-inputs`: copies the files that a run reads into its folder. Nobody may read a copy who may not read its original.
 
-use std::fs::File;
-use std::io::Read as _;
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown,
+};
 use std::path::{Path, PathBuf};
 
-use queuebench_harness::profile::{Profile, RunnerFiles};
-use queuebench_harness::units::Size;
+use anyhow::Context as _;
+use queuebench_harness::profile::{InputFile, Profile, RunnerFiles, message_files};
 use queuebench_reports::folder::RunFolder;
 
-pub(super) const FOLDER: &str = "inputs";
-/// The limit for all copies of a run together. Every run keeps its own, and a bug report must stay small enough to
-/// attach.
-const BYTES_MAX: u64 = 16 << 20;
+use super::super::secrets;
+
+pub(crate) const FOLDER: &str = "inputs";
 /// A longer name loses its beginning, and keeps its extension.
 const NAME_CHARS_MAX: usize = 60;
 
-/// What became of one file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Input {
-    /// Its name below the run's folder.
-    Copied(String),
-    /// Why there is no copy.
-    LeftOut(String),
-}
-
-/// The files that a run has met so far. The points of a sweep share them.
+/// The copies of a run, which the points of a sweep share. Without `--keep-inputs` there are none.
 #[derive(Debug, Default)]
-pub(super) struct Inputs {
-    known: Vec<(PathBuf, Input)>,
-    copied_bytes: u64,
+pub(super) struct Copies {
+    /// Each original, with the name of its copy below the run's folder.
+    files: Vec<(PathBuf, String)>,
+    /// Each profile that has given values, with its copy. The path of that is below the run's folder.
+    profiles: Vec<(PathBuf, InputFile)>,
+    /// For the user.
+    pub(super) remarks: Vec<String>,
 }
 
-impl Inputs {
-    /// Copies the file at `path` into the run's folder, unless it was met before. Returns the name of the copy, or why
-    /// there is none.
-    pub(super) fn add(&mut self, run: &RunFolder, path: &Path) -> anyhow::Result<Input> {
-        if let Some(input) = self.find(path) {
-            return Ok(input.clone());
-        }
-        let input = match read_within(&RunnerFiles::locate(path), BYTES_MAX - self.copied_bytes) {
-            Ok(content) => {
-                let name = format!("{FOLDER}/{}-{}", self.known.len() + 1, plain_name(path));
-                run.write(&name, &content)?;
-                self.copied_bytes += content.len() as u64;
-                Input::Copied(name)
+impl Copies {
+    /// Copies the `inputs` of a run into its folder, but no credential. `profiles` are the loads that read them.
+    pub(super) fn make(run: &RunFolder, inputs: &[InputFile], profiles: &[&Profile]) -> anyhow::Result<Self> {
+        let mut copies = Self::default();
+        for (number, input) in (1_usize..).zip(inputs) {
+            let shown = input.path.display();
+            if let Some(header) = credential_in(input, profiles) {
+                copies.remarks.push(format!(
+                    "note: the run's folder has no copy of {shown}: its header {header:?} is a credential"
+                ));
+                continue;
             }
-            Err(reason) => Input::LeftOut(reason),
-        };
-        self.known.push((identity(path), input.clone()));
-        Ok(input)
+            let name = format!("{FOLDER}/{number}-{}", plain_name(&input.path));
+            let copied = copies.add(input, run.path(), name);
+            copied.with_context(|| format!("--keep-inputs: cannot copy {shown}"))?;
+        }
+        Ok(copies)
     }
 
-    /// Marks the profile's file of messages as left out if a header in it is a credential, so that `add` does not copy
-    /// it.
-    pub(super) fn withhold_credentials(&mut self, profile: &Profile) {
-        let Some(path) = profile.workload.message.as_ref().map(|message| &message.path) else { return };
-        // A file that gets no copy anyway is not worth reading.
-        let is_small =
-            RunnerFiles::locate(path).metadata().is_ok_and(|file| file.is_file() && file.len() <= BYTES_MAX);
-        if !is_small || self.find(path).is_some() {
-            return;
+    fn add(&mut self, input: &InputFile, run: &Path, name: String) -> anyhow::Result<()> {
+        fs::create_dir_all(run.join(FOLDER))?;
+        let original = RunnerFiles::locate(&input.path);
+        let target = run.join(&name);
+        if input.is_profile() {
+            // A profile that came through a pipe cannot be read again.
+            let Ok(profile) = input.read_profile() else { return Ok(()) };
+            let without_secrets = secrets::without_credentials(&profile)?;
+            let values = profile.inline_values();
+            let kept = without_secrets.inline_values();
+            let mut gives = input.gives.clone();
+            gives.retain(|key| kept.get(key) == values.get(key));
+            let text = toml::to_string(&without_secrets)?;
+            write_like(&target, text.as_bytes(), &fs::metadata(&original)?)?;
+            let copy = InputFile::from_profile_text(Path::new(&name), &text, gives);
+            self.profiles.push((identity(&input.path), copy));
+            return Ok(());
         }
-        let messages = profile.message_outline().ok().flatten();
-        if let Some(name) = messages.and_then(|messages| messages.credential_in_file()) {
-            self.known.push((identity(path), Input::LeftOut(format!("its header {name:?} is a credential"))));
+        if original.is_dir() {
+            copy_folder(&original, &target)?;
+        } else {
+            copy_file(&original, &target, input.bytes)?;
         }
+        self.files.push((identity(&input.path), name));
+        Ok(())
     }
 
     /// Returns the name of a file's copy below the run's folder, or `None` if the file was not copied.
-    pub(super) fn copy_of(&self, path: &Path) -> Option<&String> {
-        match self.find(path)? {
-            Input::Copied(name) => Some(name),
-            Input::LeftOut(_) => None,
-        }
-    }
-
-    fn find(&self, path: &Path) -> Option<&Input> {
+    pub(super) fn name_of(&self, path: &Path) -> Option<&String> {
         let path = identity(path);
-        self.known.iter().find(|(known, _)| *known == path).map(|(_, input)| input)
+        self.files.iter().find(|(original, _)| *original == path).map(|(_, name)| name)
     }
 
-    /// Returns notes for the user on which of their files the folder holds, and which it lacks.
-    pub(super) fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
-        if self.known.iter().any(|(_, input)| matches!(input, Input::Copied(_))) {
-            remarks.push(format!(
-                "note: the run's folder has a copy of your payloads in {FOLDER}/; if they are private, remove that \
-                 before you share the folder"
-            ));
-        }
-        for (path, input) in &self.known {
-            if let Input::LeftOut(reason) = input {
-                remarks.push(format!("note: the run's folder has no copy of {}: {reason}", path.display()));
+    /// Makes the profile name the copies, in its load and in its inputs. `up` leads from its folder to that of the run.
+    pub(super) fn use_in(&self, profile: &mut Profile, up: &Path) {
+        for path in profile.input_files_mut() {
+            if let Some(name) = self.name_of(path) {
+                *path = up.join(name);
             }
         }
-        remarks
+        for mut input in std::mem::take(&mut profile.inputs) {
+            if !input.is_profile() {
+                if let Some(name) = self.name_of(&input.path) {
+                    input.path = up.join(name);
+                }
+                profile.inputs.push(input);
+                continue;
+            }
+            let original = identity(&input.path);
+            if let Some((_, copy)) = self.profiles.iter().find(|(known, _)| *known == original) {
+                // The credentials still come from the original.
+                let (of_copy, of_original) =
+                    input.gives.into_iter().partition(|key| copy.gives.contains(key));
+                input.gives = of_original;
+                let copy = InputFile { path: up.join(&copy.path), gives: of_copy, ..copy.clone() };
+                if copy.is_profile() {
+                    profile.inputs.push(copy);
+                }
+            }
+            if input.is_profile() {
+                profile.inputs.push(input);
+            }
+        }
     }
+}
+
+/// Returns the name of a header that is a credential, if `input` is a file of messages that has one.
+fn credential_in(input: &InputFile, profiles: &[&Profile]) -> Option<String> {
+    for profile in profiles {
+        if profile.workload.message.as_ref().is_some_and(|message| message.path == input.path) {
+            return profile.message_outline().ok()??.credential_in_file();
+        }
+    }
+    None
 }
 
 /// Returns a path that is the same for every way to name one file.
@@ -107,19 +132,39 @@ pub(super) fn identity(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
-/// Reads a regular file of at most `room` bytes. The error says why the file is not copied.
-fn read_within(path: &Path, room: u64) -> Result<Vec<u8>, String> {
-    // Reading a pipe would take away what the trials need, and a device has no end.
-    if !path.is_file() {
-        return Err("it is not a regular file".to_owned());
+/// Copies the messages of a folder.
+fn copy_folder(original: &Path, target: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(target)?;
+    for file in message_files(original)? {
+        copy_file(&file, &target.join(file.file_name().unwrap_or_default()), u64::MAX)?;
     }
-    let mut content = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(room + 1).read_to_end(&mut content));
-    read.map_err(|error| format!("it cannot be read ({error})"))?;
-    if content.len() as u64 > room {
-        return Err(format!("a run keeps at most {} of payload and trace files", Size(BYTES_MAX)));
+    // Its owner must be able to remove the run.
+    take_mode(target, &fs::metadata(original)?, 0o700)
+}
+
+/// Copies the first `limit` bytes of a file.
+fn copy_file(original: &Path, target: &Path, limit: u64) -> io::Result<()> {
+    let file = File::open(original)?;
+    let metadata = file.metadata()?;
+    write_like(target, file.take(limit), &metadata)
+}
+
+/// Writes a new file that only its owner can read, and then gives it the mode of `original`.
+fn write_like(target: &Path, mut content: impl Read, original: &Metadata) -> io::Result<()> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(target)?;
+    io::copy(&mut content, &mut file)?;
+    take_mode(target, original, 0)
+}
+
+/// Gives a copy the group and the mode of its `original`, and the `further` bits of a mode.
+fn take_mode(copy: &Path, original: &Metadata, further: u32) -> io::Result<()> {
+    let mut mode = original.mode() & 0o777;
+    if chown(copy, None, Some(original.gid())).is_err() {
+        // The members of the copy's group were others to the original.
+        let of_others = mode & 0o007;
+        mode = (mode & 0o707) | (of_others << 3);
     }
-    Ok(content)
+    fs::set_permissions(copy, Permissions::from_mode(mode | further))
 }
 
 /// Turns the file's name into one that needs no quotes in a shell or in a list of swept values.

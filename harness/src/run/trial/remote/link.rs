@@ -1,8 +1,10 @@
 //! The runner's end of the stream to one agent. An agent is the process on another machine that the runner starts
 //! through `ssh` or `kubectl exec`, and that carries out the runner's requests there.
 
+use std::fs::DirBuilder;
 use std::io::{Read as _, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use queuebench_harness::clock::{self, Nanos};
-use queuebench_harness::profile::Profile;
+use queuebench_harness::profile::{Profile, message_files};
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
@@ -23,8 +26,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::frame::{Decoder, Encoder};
 use super::protocol::clock::{Answer, Question};
 use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, LAST_WORD, Reply, Request, VERSION};
+use crate::run::experiment::folder_profile::INPUTS_FOLDER;
 use crate::run::trial::process::stderr_tail;
-use crate::shard::files_of;
 
 /// How long logging in and starting the agent may take.
 const GREETING_LIMIT: Duration = Duration::from_secs(60);
@@ -153,9 +156,9 @@ impl Link {
 
     /// Sends the files that a profile names. Returns the profile with the absolute paths by which the agent knows them.
     pub(super) async fn upload_files_of(&self, profile: &Profile) -> anyhow::Result<Profile> {
-        let mut profile = profile.clone().with_absolute_paths();
-        for (path, limit) in files_of(&mut profile) {
-            self.upload(path, limit).await?;
+        let profile = profile.clone().with_absolute_paths();
+        for (path, limit) in profile.input_files_with_limits() {
+            self.upload(&path, limit).await?;
         }
         Ok(profile)
     }
@@ -168,7 +171,7 @@ impl Link {
             return Ok(());
         }
         let files = if path.is_dir() {
-            files_in(&path).with_context(|| cannot_read(&path))?
+            message_files(&path).with_context(|| cannot_read(&path))?
         } else {
             vec![path.clone()]
         };
@@ -212,7 +215,11 @@ impl Link {
     pub(super) async fn download_if_there(&self, name: &str, folder: &Path) -> anyhow::Result<bool> {
         let cannot_write = || format!("cannot write {name} in {}", folder.display());
         std::fs::create_dir_all(folder).with_context(cannot_write)?;
-        let mut file = crate::whole_file::temporary_in(folder).with_context(cannot_write)?;
+        // The modes of the user's files do not travel, so a copy that `--keep-inputs` made is for its owner alone.
+        let is_private = Path::new(name).starts_with(INPUTS_FOLDER);
+        let file =
+            if is_private { NamedTempFile::new_in(folder) } else { crate::whole_file::temporary_in(folder) };
+        let mut file = file.with_context(cannot_write)?;
 
         // All chunks must be read, even after a failed write, or they would pass for the replies to later requests.
         let close_if_unfinished = self.closing().drop_guard();
@@ -230,7 +237,9 @@ impl Link {
         }
         written.with_context(cannot_write)?;
         let target = folder.join(name);
-        std::fs::create_dir_all(target.parent().unwrap_or(folder)).with_context(cannot_write)?;
+        let mode = if is_private { 0o700 } else { 0o777 };
+        let parent = target.parent().unwrap_or(folder);
+        DirBuilder::new().recursive(true).mode(mode).create(parent).with_context(cannot_write)?;
         file.persist(target).with_context(cannot_write)?;
         Ok(true)
     }
@@ -258,14 +267,6 @@ impl Link {
 
 fn cannot_read(path: &Path) -> String {
     format!("cannot read {}", path.display())
-}
-
-/// Lists the files directly in `folder`. Hidden files and subfolders are left out, as they are when a folder supplies
-/// the messages for a service.
-fn files_in(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let entries = std::fs::read_dir(folder)?.flatten();
-    let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    Ok(shown.map(|entry| entry.path()).filter(|file| file.is_file()).collect())
 }
 
 /// The task that owns the process.

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::fs;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
@@ -117,9 +117,8 @@ impl Drafts {
     }
 }
 
-/// Reads each file of a folder as one message, in the order of their names. Hidden files and subfolders are left out.
-/// `fills` says whether placeholders in the files are filled.
-fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
+/// Lists the messages of a folder: its files, in the order of their names. Hidden files and subfolders are left out.
+pub fn message_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -128,9 +127,14 @@ fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
         }
     }
     paths.sort();
+    Ok(paths)
+}
+
+/// Reads each file of a folder as one message. `fills` says whether placeholders in the files are filled.
+fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
     let mut room = BYTES_MAX;
     let mut drafts = Vec::new();
-    for path in paths {
+    for path in message_files(folder)? {
         let bytes = read_within(&path, room)?;
         room -= bytes.len() as u64;
         drafts.push(binary_draft(bytes, fills)?);
