@@ -125,7 +125,17 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                 self.testbed.stop_servers().await;
             }
         }
+        self.end_stage(parts, schedule, ticks_at_start)
+    }
 
+    /// Completes the record of each part with the results of the stage, and saves it. `ticks_at_start` is the machine's
+    /// CPU time before the first load, if that ran here.
+    fn end_stage(
+        &self,
+        parts: &mut [Part],
+        schedule: &dyn Schedule,
+        ticks_at_start: Option<CpuTicks>,
+    ) -> anyhow::Result<()> {
         for Part { journal, .. } in parts {
             // Trials that were held back in case a later one replaced them become final.
             journal.keep_candidates();
@@ -347,15 +357,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             self.trials_begun += 1;
         }
         let bar = open_bar(self.testbed.ui(), name, order, self.trials_begun, servers_built_at);
-        // `label` makes the names of the trial's queues and files unique. `index` is the round, or 0 outside the
-        // rounds.
-        let (label, index) = match order.purpose {
-            Purpose::Round { round, .. } => (round.to_string(), round),
-            Purpose::Climb { number } => (format!("curve-{number}"), 0),
-            Purpose::Probe { .. } | Purpose::Hold { .. } => (self.trials_begun.to_string(), 0),
-        };
-        let position = order.position.try_into()?;
-        let params = TrialParams { label, index, position, is_warm_up: false, profile: &order.profile };
+        let params = self.trial_params(order)?;
         let Some(mut result) = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await
         else {
             bar.end(INTERRUPTED);
@@ -373,6 +375,22 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         self.save(journal)?;
         self.show_results(journal);
         Ok(())
+    }
+
+    /// Returns what the testbed must know to run the trial of `order`, which is the latest that has begun.
+    fn trial_params<'o>(&self, order: &'o TrialOrder) -> anyhow::Result<TrialParams<'o>> {
+        // The label makes the names of the trial's queues and files unique.
+        let label = match order.purpose {
+            Purpose::Round { round, .. } => round.to_string(),
+            Purpose::Climb { number } => format!("curve-{number}"),
+            Purpose::Probe { .. } | Purpose::Hold { .. } => self.trials_begun.to_string(),
+        };
+        let index = match order.purpose {
+            Purpose::Round { round, .. } => round,
+            Purpose::Climb { .. } | Purpose::Probe { .. } | Purpose::Hold { .. } => 0,
+        };
+        let position = order.position.try_into()?;
+        Ok(TrialParams { label, index, position, is_warm_up: false, profile: &order.profile })
     }
 
     /// Puts the results so far into the terminal's table, unless the last update was too recent. Call it only between

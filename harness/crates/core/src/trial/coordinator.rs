@@ -171,9 +171,7 @@ impl Coordinator<'_> {
         let findings = phases.into_findings();
         let drained = self.drain(&pool, &sent_load, holdings.as_deref(), &mut barrier, events).await;
 
-        let errors_of_clients = drain::client_errors(topics);
-        let errors_of_subscriptions = pool.signals.subscription_errors.lock().clone();
-        let errors: ClientErrors = [errors_of_clients, errors_of_subscriptions].into_iter().sum();
+        let errors = self.all_client_errors(&pool);
         let usage_after = OwnUsage::now().with_network();
         let failed_consumers = pool.signals.failed_consumers.clone();
         let (producers, mut consumers) = pool.join(config.trial_id).await?;
@@ -217,6 +215,13 @@ impl Coordinator<'_> {
         }
         super::evidence::add(&mut measurement, plan, config, &*topics[0]);
         Ok(measurement)
+    }
+
+    /// Returns the errors that the clients' libraries have counted, together with those that ended subscriptions.
+    fn all_client_errors(&self, pool: &ClientPool) -> ClientErrors {
+        let of_clients = drain::client_errors(self.topics);
+        let of_subscriptions = pool.signals.subscription_errors.lock().clone();
+        [of_clients, of_subscriptions].into_iter().sum()
     }
 
     /// Waits until the consumers have even shares of the partitions, and warns if that takes too long.

@@ -124,16 +124,11 @@ impl<T: Threads> Driver<'_, T> {
             let mut start = origin;
             // Every segment but the first waits for the one before it.
             if let Some(last_mark) = sent_load.marks.last() {
+                let last_phase = &profile.phases[phases.start - 1];
                 // With several shards, only their coordinator knows what is outstanding.
-                if !barrier.is_coordinated() {
-                    let last_phase = &profile.phases[phases.start - 1];
-                    let late_ns = self.wait_for_consumers(last_phase, last_mark).await;
-                    let acknowledged = self.threads.totals(origin).acknowledged;
-                    // Give up if the subject is too late with its phases, or acknowledged nothing in the last segment.
-                    if lateness.ends_trial(last_phase, late_ns) || lateness.has_died(last_phase, acknowledged)
-                    {
-                        break;
-                    }
+                let decides_alone = !barrier.is_coordinated();
+                if decides_alone && !self.catches_up(last_phase, last_mark, origin, &mut lateness).await {
+                    break;
                 }
                 let ordered_start = barrier
                     .wait_for_start(phases.start, || self.threads.totals(origin), self.stop, events)
@@ -149,6 +144,23 @@ impl<T: Threads> Driver<'_, T> {
             }
         }
         sent_load
+    }
+
+    /// Gives the subject time to catch up after a segment that ended with `phase`. Returns false if the trial should
+    /// give up, because the subject is too late with its phases or acknowledged nothing in that segment.
+    async fn catches_up(
+        &self,
+        phase: &Phase,
+        mark: &PhaseMark,
+        origin: Nanos,
+        lateness: &mut BehindWatch,
+    ) -> bool {
+        let late_ns = self.wait_for_consumers(phase, mark).await;
+        let acknowledged = self.threads.totals(origin).acknowledged;
+        if lateness.ends_trial(phase, late_ns) {
+            return false;
+        }
+        !lateness.has_died(phase, acknowledged)
     }
 
     /// Waits for the consumers to receive the messages that `phase` left outstanding. Returns how long after the

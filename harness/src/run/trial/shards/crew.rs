@@ -1,4 +1,7 @@
 //! The shards of one trial while they work: starts them, passes on their events and orders, and ends them in time.
+//!
+//! A *shard* is a process or thread that generates a share of the load, and the *crew* is all of them. The *timeline*
+//! injects the faults. An *extension* keeps the load going until the faults are over.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::{STOP_LIMIT, ShardFailure, StoppedAtLimit, TrialContext};
 use crate::run::experiment::{Isolation, time_limit};
+use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
 use crate::run::trial::remote::RemoteTrial;
 use crate::run::trial::sampler::Sampler;
@@ -44,7 +48,7 @@ pub(super) struct Crew<'a> {
     coordinator: Option<ShardCoordinator>,
     /// The order to end, held back for the first shard. That shard removes the trial's queues, so it gets the order
     /// only when the others have ended.
-    last_order: Option<Order>,
+    held_back_end_order: Option<Order>,
     pub(super) sampler: Sampler,
     pub(super) warnings: Vec<String>,
     pub(super) started_ns: Nanos,
@@ -80,7 +84,7 @@ impl<'a> Crew<'a> {
             event_sender,
             events,
             coordinator,
-            last_order: None,
+            held_back_end_order: None,
             sampler: Sampler::new((context.pids)(), context.tasks.clone()).on_device(context.device.clone()),
             warnings: Vec::new(),
             started_ns: 0,
@@ -122,11 +126,7 @@ impl<'a> Crew<'a> {
         let plan_clock = PlanClock::new(&self.spec.profile);
         let mut faults = std::pin::pin!(timeline.play(&plan_clock, bar));
         let mut are_faults_over = timeline.is_empty();
-        // A subject that is a user's program needs extra time to start its producers and workers.
-        let wait_for_workers = match ClientSettings::from_json(&self.spec.config) {
-            Ok(ClientSettings::Program(program)) => program.longest_wait(),
-            _ => Duration::ZERO,
-        };
+        let wait_for_workers = self.wait_for_workers();
         let mut time_limit = time_limit(&self.spec.profile) + wait_for_workers;
         let mut deadline = std::pin::pin!(tokio::time::sleep(time_limit));
         let mut sample_tick = tokio::time::interval(Sampler::INTERVAL);
@@ -139,7 +139,7 @@ impl<'a> Crew<'a> {
             }
             // The other shards have ended, so the first may end too, and remove the queues.
             if self.running == 1
-                && let Some(order) = self.last_order.take()
+                && let Some(order) = self.held_back_end_order.take()
             {
                 self.shards[0].order(order).await;
             }
@@ -171,10 +171,7 @@ impl<'a> Crew<'a> {
                     result?;
                     // The load was extended to outlast the faults. It may end now, and gets a new time limit.
                     if let Some(extension) = extension && !self.is_stopping {
-                        let order = EndOrder { last_phase: extension.last_phase, upgrades: timeline.upgrades() };
-                        for shard in &mut self.shards {
-                            shard.end_load(&order).await;
-                        }
+                        self.end_extended_load(extension).await;
                         time_limit = extension.time_limit + wait_for_workers;
                         deadline.set(tokio::time::sleep(time_limit));
                     }
@@ -203,6 +200,22 @@ impl<'a> Crew<'a> {
         }
     }
 
+    /// Returns the extra time that a user's program needs to start its producers and workers; 0 for any other subject.
+    fn wait_for_workers(&self) -> Duration {
+        match ClientSettings::from_json(&self.spec.config) {
+            Ok(ClientSettings::Program(program)) => program.longest_wait(),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Tells all shards that the faults are over, so that they may end the load.
+    async fn end_extended_load(&mut self, extension: LoadExtension) {
+        let order = EndOrder { last_phase: extension.last_phase, upgrades: self.context.timeline.upgrades() };
+        for shard in &mut self.shards {
+            shard.end_load(&order).await;
+        }
+    }
+
     /// Keeps `error` as the trial's failure, unless an earlier one is kept. `supervise` then stops the shards.
     fn fail(&mut self, error: anyhow::Error) {
         self.failure.get_or_insert(error);
@@ -216,7 +229,7 @@ impl<'a> Crew<'a> {
         }
         // The first shard still waits for the order to end before it removes the queues.
         if self.shard_count > 1 {
-            self.last_order.get_or_insert(Order::End { deadline_passed: true });
+            self.held_back_end_order.get_or_insert(Order::End { deadline_passed: true });
         }
     }
 
@@ -319,7 +332,7 @@ impl<'a> Crew<'a> {
         match order {
             Order::End { .. } if !self.spec.profile.shards_follow_own_messages() => {
                 receivers = &mut receivers[1..];
-                self.last_order = Some(order);
+                self.held_back_end_order = Some(order);
             }
             // `on_event` notes the start of phase 0, when a shard reports that the load has started.
             Order::Begin { phase, at_ns } if phase > 0 => plan_clock.begin(phase, at_ns),
