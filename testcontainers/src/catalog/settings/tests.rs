@@ -80,6 +80,19 @@ fn a_production_file_gives_its_tuning_and_nothing_else() {
 }
 
 #[test]
+fn a_file_cannot_make_the_server_log_the_messages() {
+    for (server, file, key) in [
+        ("postgres", "log_statement = all\nlog_min_duration_statement = 0\n", "log_min_duration_statement"),
+        ("nats", "trace: true\n", "trace"),
+    ] {
+        let settings = read(server, file, &[]);
+        assert_eq!(taken(&settings), "");
+        assert!(settings.left_out()[0].starts_with(&format!("logs that would have the messages: {key}")));
+    }
+    assert_eq!(taken(&read("postgres", "", &[("log_statement", "all")])), "log_statement=all");
+}
+
+#[test]
 fn no_part_of_a_file_causes_a_panic_or_shows_a_secret() {
     for (server, file, _) in FILES {
         let (team, _folder) = setup(Some(""), &[]);

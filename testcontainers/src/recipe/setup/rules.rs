@@ -16,6 +16,8 @@ pub(crate) enum Reason {
     /// Commands, modules and plugins. Like `Text`, these pass if `server_settings` names them.
     Program,
     Text,
+    /// The server's log is a file of the run. These too pass if `server_settings` names them.
+    MessagesInLog,
     /// It belongs with a setting that is left out.
     Incomplete,
     Variable,
@@ -32,6 +34,7 @@ impl Reason {
             Self::Run => "settings that the run relies on",
             Self::Program => "commands and plugins",
             Self::Text => "text that may name a host or a path",
+            Self::MessagesInLog => "logs that would have the messages",
             Self::Incomplete => "settings that belong with one of those",
             Self::Variable => "names in capitals, taken for variables",
             Self::Unreadable => "includes that cannot be read",

@@ -142,7 +142,7 @@ impl Settings {
         }
         let key = self.dialect.canonical(key);
         match self.dialect.objection(&key, value) {
-            None | Some(Reason::Text | Reason::Program) => {}
+            None | Some(Reason::Text | Reason::Program | Reason::MessagesInLog) => {}
             Some(Reason::Run) if self.is_for_service && is_listed(self.dialect.only_for_load(), &key) => {}
             Some(Reason::Run) => {
                 return Err("cannot be set, because the run relies on its own value".to_owned());

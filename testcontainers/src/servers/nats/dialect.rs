@@ -29,6 +29,7 @@ const RULES: Rules = Rules {
             "authorization* accounts* operator* root* trusted* *resolver* system* default_sentinel ocsp* \
             *key jetstream.ek jetstream.prev_ek jetstream.cipher jetstream.tpm*",
         ),
+        (Reason::MessagesInLog, "trace*"),
         (Reason::Peer, "cluster* gateway* leaf* jetstream.unique_tag jetstream.extension_hint"),
         (Reason::Run, "jetstream jetstream.enable* mappings* maps* no_header_support no_sys*"),
     ],

@@ -14,11 +14,15 @@ use crate::recipe::setup::values::{GIB, KIB, MIB, TIB, Units};
 
 const RULES: Rules = Rules {
     harmless: "compute_query_id constraint_exclusion default_toast_compression *shared_memory_type huge_pages \
-        io_method log_error_verbosity log_min_* log_statement plan_cache_mode stats_fetch_consistency \
+        io_method log_error_verbosity log_min_error_statement log_min_messages plan_cache_mode stats_fetch_consistency \
         tcp_user_timeout track_functions wal_compression wal_level wal_sync_method",
     withheld: &[
         (Reason::Address, "unix_socket_* bonjour* cluster_name"),
         (Reason::Path, "include* *_file logging_collector log_destination *tablespace*"),
+        (
+            Reason::MessagesInLog,
+            "debug_print_* log_min_duration_* log_parameter_max_length* log_statement log_transaction_sample_rate",
+        ),
         (Reason::Login, "krb_* gss_* oauth_*"),
         (
             Reason::Peer,
