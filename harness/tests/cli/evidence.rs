@@ -152,7 +152,7 @@ fn keep_only_the_folder(dir: Folder) -> Folder {
 }
 
 /// Runs the command in the first lines of the folder's profile.
-fn repeat_in(folder: &Path) {
+pub(crate) fn repeat_in(folder: &Path) {
     let profile = fs::read_to_string(folder.join("profile.toml")).expect("a profile");
     let command = profile.lines().find_map(|line| line.strip_prefix("#     queuebench ")).expect("a command");
     let arguments = shlex::split(command).expect("a command for a shell");
@@ -172,7 +172,7 @@ fn the_folder_repeats_a_sweep_over_whole_payloads() {
     let dir = load_of_files("payload = '128B'", "");
     fs::write(dir.path().join("order.json"), "{}".repeat(64)).unwrap();
     let sweep = "workload.payload=256B,{kind='file',path='order.json'}";
-    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--sweep", sweep]), 0);
+    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--sweep", sweep, "--keep-inputs"]), 0);
     repeat_in(&keep_only_the_folder(dir).path().join("run"));
 }
 
@@ -185,16 +185,16 @@ fn the_folder_repeats_a_sweep_after_its_payloads_and_traces_are_gone() {
     for name in ["a.jsonl", "b.jsonl", "my order.json"] {
         fs::write(dir.path().join(name), format!("{{\"payload\":\"{name}\"}}\n")).unwrap();
     }
-    let run = queuebench(dir.path(), &words("run quick.toml --sweep workload.trace.path=a.jsonl,b.jsonl"));
-    assert_fails(&run, 0, "a copy of your payloads in inputs/");
+    let sweep = "run quick.toml --keep-inputs --sweep workload.trace.path=a.jsonl,b.jsonl";
+    assert_exit(&queuebench(dir.path(), &words(sweep)), 0);
 
     let elsewhere = keep_only_the_folder(dir);
     let folder = elsewhere.path().join("run");
     assert_eq!(fs::read_dir(folder.join("inputs")).unwrap().count(), 3, "the points share their copies");
     repeat_in(&folder);
     repeat_in(&folder.join("points/2"));
-    let again = fs::read_to_string(folder.join(LATEST).join("inputs/3-3-b.jsonl")).unwrap();
-    assert!(again.contains("b.jsonl"), "{again}");
+    let again = record(&folder.join("points/2"));
+    assert_eq!(again["profile"]["workload"]["trace"]["path"], "../../inputs/3-b.jsonl");
 }
 
 #[test]
@@ -208,15 +208,13 @@ fn the_folder_repeats_a_run_without_its_baseline() {
 }
 
 #[test]
-fn a_file_beyond_the_bound_is_named_and_not_copied() {
+fn only_the_bytes_that_a_load_reads_are_hashed_and_kept() {
     let dir = load_of_files("payload = { kind = 'file', path = 'huge', size = '128B' }", "");
     fs::File::create(dir.path().join("huge")).unwrap().set_len(17 << 20).unwrap();
-    let run = queuebench(dir.path(), &words("run quick.toml"));
-    assert_fails(&run, 0, "huge: a run keeps at most 16MiB of payload and trace files");
-    let latest = dir.path().join(LATEST);
-    let profile = fs::read_to_string(latest.join("profile.toml")).unwrap();
-    assert!(profile.contains("huge, which this folder does not contain"), "{profile}");
-    assert!(!latest.join("inputs").exists());
+    assert_exit(&queuebench(dir.path(), &words("run quick.toml --keep-inputs")), 0);
+    assert_eq!(record(dir.path())["profile"]["input"][0]["bytes"], 128);
+    assert_eq!(fs::metadata(dir.path().join(LATEST).join("inputs/1-huge")).unwrap().len(), 128);
+    repeat_in(&keep_only_the_folder(dir).path().join("run"));
 }
 
 #[test]

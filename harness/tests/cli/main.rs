@@ -25,6 +25,7 @@ mod nats;
 mod objectives;
 mod outages;
 mod pipelines;
+mod private;
 mod process;
 mod programs;
 mod released;

@@ -20,6 +20,7 @@ mod jobs;
 mod many_clients;
 mod messages;
 mod postgres;
+mod private;
 mod service;
 mod service_brokers;
 mod service_on_kafka;

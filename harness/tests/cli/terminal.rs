@@ -176,6 +176,13 @@ fn set_size(terminal: impl AsFd, columns: u16) {
         .expect("a size");
 }
 
+/// All that `script` writes to a terminal. The program is its `$0`.
+pub(crate) fn output_on_terminal(dir: &Path, script: &str) -> String {
+    let mut terminal = Terminal::open(dir, "dumb", script);
+    while terminal.read() {}
+    text(&terminal.output)
+}
+
 /// What the terminal showed after each piece of output, and at the end.
 fn screens(dir: &Path, kind: &str) -> Vec<String> {
     let mut terminal = Terminal::open(dir, kind, r#""$0" run quick.toml"#);

@@ -26,7 +26,7 @@ impl Host {
     }
 
     /// `results` gives the bodies for a message, from its number and its own body.
-    fn serve_with(
+    pub(super) fn serve_with(
         &self,
         work: Duration,
         results: impl Fn(usize, String) -> Vec<String> + Send + 'static,

@@ -47,7 +47,8 @@ fn a_sweep_over_the_runners_files_gives_the_folder_that_it_gives_here() {
     for name in ["a.json", "b.json"] {
         fs::write(hosts.dir.path().join(name), name).unwrap();
     }
-    let sweep = format!("{} --sweep payload.path=a.json,b.json --gate p95<1us", super::compare(&nats));
+    let sweep =
+        format!("{} --sweep payload.path=a.json,b.json --gate p95<1us --keep-inputs", super::compare(&nats));
     assert_exit(&queuebench(hosts.dir.path(), &words(&sweep)), 3);
     let here = hosts.latest_files();
 
@@ -61,7 +62,9 @@ fn a_sweep_over_the_runners_files_gives_the_folder_that_it_gives_here() {
     assert_eq!(point["subjects"][0]["settings"]["harness.on"], "ssh");
     assert_eq!(point["profile"]["workload"]["payload"]["path"], "b.json");
     assert!(point["command"].as_str().unwrap().contains(" --on ssh:a "), "{}", point["command"]);
-    assert_eq!(fs::read_to_string(second.join("../../inputs/2-b.json")).unwrap(), "b.json");
+    let copy = second.join("../../inputs/2-b.json");
+    assert_eq!(fs::read_to_string(&copy).unwrap(), "b.json");
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(copy).unwrap()) & 0o777, 0o600);
     let said = text(&[run.stdout, run.stderr].concat());
     assert!(said.contains("trial 1") && !said.contains("/queuebench-"), "{said}");
     assert_eq!(hosts.leftovers(), 0);
