@@ -49,9 +49,7 @@ pub struct Abilities {
     pub description: Option<&'static str>,
     pub(crate) delays: bool,
     pub(crate) holds_snapshots: bool,
-    /// Whether the server keeps a message's headers apart from its payload, so that any client sees the bare payload.
-    #[doc(hidden)]
-    pub has_headers: bool,
+    pub(crate) has_headers: bool,
     pub(crate) footprint: Footprint,
 }
 
@@ -61,6 +59,8 @@ pub trait BuiltInAbilities {
     fn delays(&self) -> bool;
     /// Whether [`hold_snapshot`](crate::built_in::hold_snapshot) works.
     fn holds_snapshots(&self) -> bool;
+    /// Whether the server keeps a message's headers apart from its payload, so that any client sees the bare payload.
+    fn has_headers(&self) -> bool;
     /// What its topics and clients take.
     fn footprint(&self) -> Footprint;
 }
@@ -72,6 +72,10 @@ impl BuiltInAbilities for Abilities {
 
     fn holds_snapshots(&self) -> bool {
         self.holds_snapshots
+    }
+
+    fn has_headers(&self) -> bool {
+        self.has_headers
     }
 
     fn footprint(&self) -> Footprint {

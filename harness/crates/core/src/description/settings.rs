@@ -2,7 +2,7 @@
 
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::guest::{self, Choices};
-use queuebench_queue::{Durability, QueueConfig};
+use queuebench_queue::{BuiltInAbilities as _, Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
 use serde_json::Value;
 
@@ -65,7 +65,7 @@ fn check_stamp(source: Source<'_>, client: &ClientSettings) -> Result<(), Settin
     if source.profile.workload.stamp.is_in_body() || backend.is_custom() {
         return Ok(());
     }
-    if client.abilities().is_some_and(|abilities| abilities.has_headers) {
+    if client.abilities().is_some_and(|abilities| abilities.has_headers()) {
         return Ok(());
     }
     Err(source.refuse(format!(
