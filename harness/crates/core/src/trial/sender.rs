@@ -124,7 +124,7 @@ impl<P: Publisher> Sender<P> {
             message_ids: config.message_ids,
             users_messages: config.user_code.messages.clone(),
             stamp: config.profile.workload.stamp,
-            allowance: if spec.allowance.is_limited() { Some(Arc::clone(&spec.allowance)) } else { None },
+            allowance: if config.allowance.is_limited() { Some(Arc::clone(&config.allowance)) } else { None },
             sequence: 0,
             id_buffers: Blocks::for_one_of(producers),
             key_buffers: Blocks::for_one_of(producers),
@@ -198,8 +198,8 @@ impl<P: Publisher> Sender<P> {
             && !allowance.admits(message.key.len() + message.payload.len())
         {
             // The allowance has ended the load, and the halt follows in a moment.
-            self.pause();
-            self.settlement.settle(sent, Outcome::Rejected(RejectReason::NotSent), clock::now());
+            self.get_ready_to_wait();
+            self.tracker.record_keeping_place(sent, Outcome::Rejected(RejectReason::NotSent), clock::now());
             return Ok(Some(next.place));
         }
         // "Quietly" means without waking consumers in this process. They are woken later, once for many messages.
