@@ -240,7 +240,7 @@ impl Connection {
         match frame::next(&mut self.input)? {
             Some(Frame::Method(frame::CONNECTION_CLOSE | frame::CHANNEL_CLOSE, mut reason)) => {
                 let (code, text) = (reason.try_get_u16()?, frame::short_string(&mut reason)?);
-                Err(ConnectionError::Closed(code, String::from_utf8_lossy(&text).into_owned()))
+                Err(ConnectionError::Closed(code, without_routing_key(&String::from_utf8_lossy(&text))))
             }
             other => Ok(other),
         }
@@ -390,5 +390,31 @@ impl Connection {
         for method in [frame::CHANNEL_CLOSE, frame::CONNECTION_CLOSE] {
             drop(timeout(TICK, self.call(method, |to| to.u16(200).short("").u32(0))).await);
         }
+    }
+}
+
+/// Takes the routing key out of a refusal by a topic permission. It comes from a message, and errors get into logs and reports.
+fn without_routing_key(reason: &str) -> String {
+    let Some((before, quoted)) = reason.split_once("access to topic '") else { return reason.to_owned() };
+    match quoted.rsplit_once("' in exchange '") {
+        Some((_key, after)) => format!("{before}access to the routing key in exchange '{after}"),
+        // The server cuts a long reason short.
+        None => format!("{before}access to the routing key refused"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_routing_key;
+
+    #[test]
+    fn a_refusal_does_not_quote_the_routing_key() {
+        let refusal =
+            "ACCESS_REFUSED - write access to topic 'bills.ada' in exchange 'shop' in vhost '/' refused";
+        let wanted =
+            "ACCESS_REFUSED - write access to the routing key in exchange 'shop' in vhost '/' refused";
+        assert_eq!(without_routing_key(refusal), wanted);
+        assert!(!without_routing_key("ACCESS_REFUSED - write access to topic 'bills.ada...").contains("ada"));
+        assert_eq!(without_routing_key("NOT_FOUND - no queue 'a'"), "NOT_FOUND - no queue 'a'");
     }
 }
