@@ -18,7 +18,7 @@ pub(crate) struct ServerFlags {
     /// `KAFKA_SSL_CA`, …)
     #[arg(long, value_name = "SERVER[=ADDRESS]")]
     at: Vec<String>,
-    /// Load a running server even if that can harm the data of others, for instance by making Redis evict their keys.
+    /// Load a running server even if that can harm others, for instance by filling it or by making Redis evict their keys.
     /// `backends --at` shows what a run would refuse
     #[arg(long)]
     allow_harm: bool,

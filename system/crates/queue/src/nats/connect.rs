@@ -128,6 +128,13 @@ fn in_turn_from(first: usize, options: ConnectOptions) -> ConnectOptions {
     })
 }
 
+/// Whether the server or the account is at its limit. The library passes that on only in the server's words.
+fn says_no_more_connections(error: &ConnectError) -> bool {
+    let words = with_causes(error).to_ascii_lowercase();
+    words.contains("maximum connections exceeded")
+        || words.contains("maximum account active connections exceeded")
+}
+
 /// Retries connecting after network errors until the deadline.
 struct Attempts<'a> {
     config: &'a NatsConfig,
@@ -163,6 +170,14 @@ impl<'a> Attempts<'a> {
                 kind if kind == ConnectErrorKind::Tls || is_tls(&error) => {
                     let reason = format!("no TLS with {}: {}; check `tls`", addresses(), with_causes(&error));
                     return Err(failed(reason));
+                }
+                // To try again and again would keep the connections that we have from the server's other clients.
+                _ if self.config.servers.len() == 1 && says_no_more_connections(&error) => {
+                    return Err(failed(format!(
+                        "server at {} is full: {}",
+                        addresses(),
+                        with_causes(&error)
+                    )));
                 }
                 _ => self.reason = with_causes(&error),
             },

@@ -246,6 +246,10 @@ impl Connection {
             Err(ConnectionError::Refused(reason)) if reason.starts_with("NOAUTH") => {
                 Err(ConnectionError::Refused(reason))
             }
+            // To try again and again would keep the connections that we have from the server's other clients.
+            Err(ConnectionError::Refused(reason)) if reason.starts_with("ERR max number of clients") => {
+                Err(ConnectionError::Refused(reason))
+            }
             Ok(_) | Err(ConnectionError::Refused(_)) => Ok(connection),
             Err(failure) => Err(failure),
         }
