@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::manual::{root, texts};
+
 const ROOT: &str = include_str!("../../src/lib.rs");
 const GUIDE: &str = include_str!("../../../docs/guide/rust.md");
 
@@ -44,5 +46,15 @@ fn the_root_defines_no_item_and_exports_no_file() {
     for line in code_for_users().lines().map(str::trim) {
         let opens_a_list = line.starts_with("pub mod ") && line.ends_with('{');
         assert!(!line.starts_with("pub ") || line.starts_with("pub use ") || opens_a_list, "{line}");
+    }
+}
+
+/// Users can call and implement a hidden member of what they get. What is not for them belongs beside those types.
+#[test]
+fn no_inner_crate_hides_an_item() {
+    for folder in ["harness/crates", "reports", "system", "testcontainers"] {
+        for (path, text) in texts(&root().join(folder)) {
+            assert!(!text.contains("#[doc(hidden)]"), "{}", path.display());
+        }
     }
 }

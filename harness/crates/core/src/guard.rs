@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use queuebench_queue::QueueConfig;
+use queuebench_queue::{ErrorDetails as _, QueueConfig};
 use queuebench_queue::guest::limits::{self, Demand, Gauged, GaugedServer, Reading, Resource};
 use tokio::time::sleep;
 

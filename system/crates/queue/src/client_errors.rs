@@ -36,12 +36,6 @@ impl ClientErrors {
         add(&mut self.kinds, 1, printable(error));
     }
 
-    /// The first reply in which the server said that it is full. A limit of our own queue or client is not that.
-    #[doc(hidden)]
-    pub fn server_full(&self) -> Option<&str> {
-        self.full.as_deref()
-    }
-
     pub(crate) fn with_fatal(self, failure: Option<String>) -> Self {
         Self { fatal: self.fatal.or(failure), ..self }
     }
@@ -69,6 +63,8 @@ pub trait ErrorDetails {
     fn failed_acks_in_a_row(&self) -> u64;
     /// The first failure of the client itself, after which no figure is the server's: a driver's panic, or a token that ran out.
     fn fatal(&self) -> Option<&str>;
+    /// The first reply in which the server said that it is full. A limit of our own queue or client is not that.
+    fn server_full(&self) -> Option<&str>;
     /// Keeps the words with which the server rejected a message.
     fn note_rejection(&mut self, reason: RejectReason, words: &dyn Display);
     /// The server's most frequent words for rejections of this kind.
@@ -95,6 +91,10 @@ impl ErrorDetails for ClientErrors {
 
     fn fatal(&self) -> Option<&str> {
         self.fatal.as_deref()
+    }
+
+    fn server_full(&self) -> Option<&str> {
+        self.full.as_deref()
     }
 
     fn note_rejection(&mut self, reason: RejectReason, words: &dyn Display) {
