@@ -11,8 +11,9 @@ use queuebench_reports::record::Run;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::calls::caller;
 use super::runner::{self, target_folder};
-use super::{BACKOFF, Error, LoadTest, MAX_ATTEMPTS, Report, caller};
+use super::{BACKOFF, Error, LoadTest, MAX_ATTEMPTS, Report};
 use crate::cli::{BenchFlags, print};
 use crate::program;
 use crate::run::experiment::Remarks;

@@ -85,7 +85,7 @@ fn run_blocking(
     let threads = if test.handler.is_some() { Some(HandlerThreads::start()?) } else { None };
     let own_code = OwnCode::in_test(&test);
     let user_code = take_user_code(&mut test, threads.as_ref(), caller, stop);
-    super::caller(&mut request).user_code = user_code.clone();
+    super::calls::caller(&mut request).user_code = user_code.clone();
 
     let mut experiment = request.resolve(Remarks(&say))?;
     let isolation = isolation(&experiment, own_code, !test.clients.is_empty())?;

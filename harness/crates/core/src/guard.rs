@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use queuebench_queue::{ErrorDetails as _, QueueConfig};
 use queuebench_queue::guest::limits::{self, Demand, Gauged, GaugedServer, Reading, Resource};
+use queuebench_queue::{ErrorDetails as _, QueueConfig};
 use tokio::time::sleep;
 
 use crate::allowance::Allowance;
