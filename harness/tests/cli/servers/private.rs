@@ -15,7 +15,7 @@ use crate::{assert_exit, assert_fails, page, queuebench, text, words};
 const ORDER: &str = r#"{"cart":{{id}},"email":"§@example.org"}"#;
 
 /// The result for a message, with values of the service's own, also as a name.
-fn bill(_number: usize, body: String) -> Vec<String> {
+fn bill(body: &str) -> Vec<String> {
     vec![format!(r#"{{"of":{body},"status":"failed: {MARK}","due":{{"{MARK}@example.org":7}}}}"#)]
 }
 
@@ -41,7 +41,7 @@ impl Host {
 fn only_a_terminal_gets_the_values_of_messages_and_results() {
     let host = Host::start("redis", ProcessCrash, "");
     let dir = host.dir.path();
-    let _service = host.serve_with(Duration::ZERO, bill);
+    let _service = host.serve_with(Duration::ZERO, |_, body| bill(&body));
     plant(dir, "order.json", ORDER);
     plant(dir, "orders.jsonl", &format!("{ORDER}\n{ORDER}\n"));
     let dumped =
@@ -79,7 +79,7 @@ fn only_a_terminal_gets_the_values_of_messages_and_results() {
 fn the_values_in_a_profile_stay_there_and_a_repeated_run_reads_them() {
     let host = Host::start("redis", ProcessCrash, "");
     let dir = host.dir.path();
-    let _service = host.serve_with(Duration::ZERO, bill);
+    let _service = host.serve_with(Duration::ZERO, |_, body| bill(&body));
     plant(dir, "order.json", ORDER);
     let profile = "name = 'own'\nphase = [{ name = 'a', model = 'open', rate = '20/s', duration = '300ms' }]\n\
                    workload.message = { path = 'order.json', headers = { tenant = '§-{{id}}' } }\n\
