@@ -1,18 +1,20 @@
 //! How many bytes a load sends, without planning each of its messages.
 
 use super::{Schedule, Shard};
+use crate::envelope;
 use crate::profile::{Phase, Profile};
 
 impl Profile {
-    /// Returns the size in bytes of each message of a phase: the stated size, or else the length of the payload file.
-    /// Returns `None` if a trace gives each message its own size, or the payload file cannot be read.
+    /// Returns the size in bytes of each message of a phase: the stated size, or else the length of the payload file with
+    /// the envelope before it. Returns `None` if a trace gives each message its own size, or the payload file cannot be read.
     pub fn message_bytes(&self, phase: &Phase) -> Option<u64> {
         let payload = phase.payload.as_ref().unwrap_or(self.workload.payload());
         if let Some(size) = payload.size() {
             return Some(size.0);
         }
+        let envelope_bytes = if self.workload.stamp.is_in_body() { envelope::LEN } else { 0 };
         match payload.read_file() {
-            Ok(Some(content)) => Some(content.len() as u64),
+            Ok(Some(content)) => Some((envelope_bytes + content.len()) as u64),
             Ok(None) | Err(_) => None,
         }
     }
