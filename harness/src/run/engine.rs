@@ -257,6 +257,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     subject.allowances = self.experiment.allowances();
                     subject.worker_limit_per_s = benchmark.profile.worker_limit_per_s();
                     journal.record.subjects.push(subject);
+                    self.record_broken_passes(&benchmark, journal);
                     ready.push(benchmark);
                 }
                 Err(skip) => {
@@ -283,6 +284,13 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             if let Some(warm_up) = Box::pin(self.testbed.warm_up(benchmark)).await {
                 parts[benchmark.point].journal.add_warm_up(&benchmark.request.name, warm_up);
             }
+        }
+    }
+
+    /// Records the guarantees that a benchmark broke in warm-ups that the testbed began by itself.
+    fn record_broken_passes(&mut self, benchmark: &Benchmark, journal: &mut Journal) {
+        for pass in self.testbed.take_broken_passes(benchmark) {
+            journal.add_broken_pass(&benchmark.request.name, pass);
         }
     }
 
@@ -358,8 +366,9 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
         let bar = open_bar(self.testbed.ui(), name, order, self.trials_begun, servers_built_at);
         let params = self.trial_params(order)?;
-        let Some(mut result) = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await
-        else {
+        let result = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await;
+        self.record_broken_passes(benchmark, journal);
+        let Some(mut result) = result else {
             bar.end(INTERRUPTED);
             return Ok(());
         };

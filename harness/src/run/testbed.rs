@@ -62,8 +62,19 @@ pub(crate) struct Testbed {
     pub(crate) started: Vec<SubjectRequest>,
     /// The started subjects that have had their warm-up.
     warm: Vec<SubjectRequest>,
+    /// How often servers were started afresh and warmed up for a trial.
+    fresh_starts: u32,
+    broken_passes: Vec<BrokenPass>,
     usage_locks: Vec<UsageLock>,
     full_servers: FullServers,
+}
+
+/// A pass in which a subject broke its guarantee, of a warm-up that the testbed began by itself: while other servers
+/// were being built, or on fresh servers.
+struct BrokenPass {
+    point: usize,
+    subject: String,
+    finished: Finished,
 }
 
 /// Why a benchmark gets no load.
@@ -108,6 +119,8 @@ impl Testbed {
             seed,
             started: Vec::new(),
             warm: Vec::new(),
+            fresh_starts: 0,
+            broken_passes: Vec::new(),
             usage_locks: Vec::new(),
             full_servers: FullServers::default(),
         }
@@ -235,6 +248,22 @@ impl Testbed {
         warm_up::run_passes(self, benchmark, &self.started, "warm", &self.stop).await
     }
 
+    /// Keeps the pass of `warm_up` that broke a guarantee, if there is one, until the engine asks for it.
+    fn keep_broken_pass(&mut self, benchmark: &Benchmark, warm_up: Option<WarmUp>) {
+        if let Some(WarmUp { broken: Some(finished), .. }) = warm_up {
+            let subject = benchmark.request.name.clone();
+            self.broken_passes.push(BrokenPass { point: benchmark.point, subject, finished: *finished });
+        }
+    }
+
+    /// Hands over the kept passes in which the benchmark broke its guarantee.
+    pub(crate) fn take_broken_passes(&mut self, benchmark: &Benchmark) -> Vec<Finished> {
+        self.broken_passes
+            .extract_if(.., |pass| pass.point == benchmark.point && pass.subject == benchmark.request.name)
+            .map(|pass| pass.finished)
+            .collect()
+    }
+
     /// Runs one trial, after starting any server that is missing. Afterwards it stops the servers if the trial may have
     /// damaged them, so that the next trial gets fresh ones.
     pub(crate) async fn trial(
@@ -285,7 +314,11 @@ impl Testbed {
         self.servers.start_for(&benchmark.request).await?;
         if lacks_server {
             self.warm.push(benchmark.request.clone());
-            warm_up::run_passes(self, benchmark, &[], "warm", &self.stop).await;
+            // With a label of its own, this warm-up does not replace the evidence of an earlier one.
+            self.fresh_starts += 1;
+            let label = format!("warm{}", self.fresh_starts);
+            let warm_up = warm_up::run_passes(self, benchmark, &[], &label, &self.stop).await;
+            self.keep_broken_pass(benchmark, warm_up);
         }
         self.make_room(&benchmark.request, bar).await
     }

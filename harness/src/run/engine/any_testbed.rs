@@ -11,6 +11,7 @@ use crate::run::testbed::trial_process::TrialParams;
 use crate::run::testbed::warm_up::WarmUp;
 use crate::run::testbed::{Skip, Testbed, preparation};
 use crate::run::trial::calibrate::{Request, calibrate};
+use crate::run::trial::shards::Finished;
 use crate::ui::{TrialBar, Ui};
 
 pub(crate) trait AnyTestbed {
@@ -47,6 +48,11 @@ pub(crate) trait AnyTestbed {
 
     /// Loads a benchmark's servers until they have settled. `None` if they got no such load.
     async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp>;
+
+    /// Hands over the passes in which a benchmark broke its guarantee, of the warm-ups that `prepare` and `trial` began.
+    fn take_broken_passes(&mut self, _benchmark: &Benchmark) -> Vec<Finished> {
+        Vec::new()
+    }
 
     /// Stops the servers that the run started for a benchmark, so that its next trial gets fresh ones.
     async fn discard_servers(&mut self, benchmark: &Benchmark);
@@ -117,6 +123,10 @@ impl AnyTestbed for Testbed {
 
     async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
         Box::pin(Testbed::warm_up(self, benchmark)).await
+    }
+
+    fn take_broken_passes(&mut self, benchmark: &Benchmark) -> Vec<Finished> {
+        Testbed::take_broken_passes(self, benchmark)
     }
 
     async fn discard_servers(&mut self, benchmark: &Benchmark) {

@@ -400,16 +400,13 @@ impl Journal {
         let WarmUp { took_s, is_settled, is_conclusive, broken, outages } = warm_up;
         let rounded_s = (took_s * 10.0).round() / 10.0;
         let subject = self.subject(name);
-        // `false`, here and below, says that the load was no deliberate overload.
+        // `false` says that the load was no deliberate overload.
         subject.stages.add_outages(Stage::WarmUp, false, &outages);
         subject.warm_up = Some((rounded_s, is_settled));
         // `broken` is the pass of the warm-up in which the subject broke its guarantee. Without one, warn if the
         // warm-up was long enough to show that the subject was still getting faster.
-        if let Some(mut finished) = broken {
-            self.complete_trial(name, &mut finished);
-            let trial = finished.judged(&self.record);
-            self.subject(name).count_trial(Stage::WarmUp, false, &trial);
-            self.add_any_violation(name, "its warm-up", &finished);
+        if let Some(finished) = broken {
+            self.add_broken_pass(name, *finished);
         } else if !is_settled && is_conclusive {
             let text = format!(
                 "{name} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
@@ -417,6 +414,14 @@ impl Journal {
             );
             self.warn([Warning::new(WarningCode::NotWarm, Some(name), text)]);
         }
+    }
+
+    /// Records a pass of any warm-up in which the subject `name` broke its guarantee.
+    pub(crate) fn add_broken_pass(&mut self, name: &str, mut finished: Finished) {
+        self.complete_trial(name, &mut finished);
+        let trial = finished.judged(&self.record);
+        self.subject(name).count_trial(Stage::WarmUp, false, &trial);
+        self.add_any_violation(name, "its warm-up", &finished);
     }
 }
 

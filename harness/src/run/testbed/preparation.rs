@@ -89,7 +89,9 @@ async fn warm_up_while_building(
         }
         // A server of somebody else gets no load before it is examined.
         if external::given_servers(testbed, &benchmark.request).is_empty() {
-            warm_up::run_passes(testbed, benchmark, subjects, "early", &progress.has_ended).await;
+            let warm_up =
+                warm_up::run_passes(testbed, benchmark, subjects, "early", &progress.has_ended).await;
+            testbed.keep_broken_pass(benchmark, warm_up);
         }
     }
 }
