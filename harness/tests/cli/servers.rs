@@ -17,6 +17,7 @@ mod etcd;
 mod guest;
 mod host;
 mod jobs;
+mod limits;
 mod many_clients;
 mod messages;
 mod postgres;

@@ -20,6 +20,7 @@ fn a_guest_of_postgres_does_no_harm() {
     let _jobs = host.create("jobs", &json!({}));
     assert_fails(&host.run("table = 'jobs'", ""), 1, "would remove the messages that others add to it");
     assert_exit(&host.run("table = 'jobs'", "--allow-harm"), 0);
+    assert_fails(&host.run("", "--topics 40"), 1, "within 75% of `max_connections`");
     assert_fails(&host.run("", "--replicas 3"), 1, "node-loss needs `synchronous_standby_names`");
 }
 
@@ -109,7 +110,9 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     assert!(delivery["lost"] == 0 && delivery["acknowledged"].as_u64() < Some(200), "{delivery}");
 
     host.address.clone_from(&host.listing);
-    assert!(host.findings().contains("max-length"));
+    let findings = host.findings();
+    let shown = ["max-length", "`vm_memory_high_watermark`", "`disk_free_limit`"];
+    assert!(shown.iter().all(|it| findings.contains(it)), "{findings}");
     assert_fails(&host.run("exchange = 'bills'", ""), 1, "would take the messages of others");
     assert_fails(&host.run("", "--replicas 3"), 1, "the cluster has 1");
 }
@@ -171,7 +174,7 @@ fn a_guest_of_redis_does_no_harm() {
 #[ignore = "needs Redis"]
 fn a_full_redis_that_refuses_the_late_group_keeps_its_figures_and_passes_no_gate_on_delivery() {
     let host = Host::start("redis", ProcessCrash, "");
-    let run = host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0");
+    let run = host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0 --allow-harm");
     wait_until("Redis has stored ten messages", || {
         let statistics = host.tell("INFO commandstats");
         let calls = statistics.split_once("cmdstat_xadd:calls=").and_then(|(_, rest)| rest.split_once(','));

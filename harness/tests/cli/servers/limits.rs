@@ -1,0 +1,68 @@
+//! A load stays within the limits of a server that belongs to somebody else.
+
+use queuebench_queue::Durability::ProcessCrash;
+
+use super::host::Host;
+use crate::{assert_exit, assert_fails, finish, text, wait_until};
+
+/// 13 MB a second.
+const HEAVY: &str = "--rate 200/s --payload 64KiB";
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_load_is_refused_or_stopped_before_it_fills_a_redis() {
+    let host = Host::start("redis", ProcessCrash, "");
+    host.tell("CONFIG SET maxmemory 8mb maxclients 100");
+    let findings = host.findings();
+    assert!(findings.contains("of 8.0 MiB in use (`maxmemory`)") && findings.contains("`maxclients`"), "{findings}");
+    assert_fails(&host.run("", "--topics 40"), 1, "within 75% of `maxclients`");
+    let backlog = host.load("", "duration = '2s'\nconsumers = 'absent'", "--payload 64KiB");
+    assert_fails(&backlog, 1, "MiB of memory, and has room for");
+    assert!(!host.tell("INFO commandstats").contains("cmdstat_xgroup"), "a refused load has opened a stream");
+
+    let stopped = host.load("", "duration = '20s'", &format!("{HEAVY} --trials 2 --shards 2"));
+    assert_fails(&stopped, 1, "stopped before the memory of redis reached 75% of `maxmemory`");
+    assert_fails(&stopped, 1, "it got no load, since earlier in this run");
+    assert!(!host.tell("INFO errorstats").contains("OOM"));
+    assert!(host.queues_of_runs().is_empty());
+
+    // This one sends 10 MiB, of which the server holds a second's worth.
+    host.tell("CONFIG SET maxmemory 12mb");
+    assert_exit(&host.load("", "duration = '6400ms'", "--payload 16KiB"), 0);
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn the_first_reply_of_a_full_server_ends_a_load_that_saw_no_limit() {
+    let host = Host::start("redis", ProcessCrash, "");
+    for client in ["tuned", "stock"] {
+        host.tell("CONFIG SET maxmemory 0\r\nCONFIG RESETSTAT");
+        let run = host.begin(&format!("client = '{client}'"), "duration = '2m'", "");
+        wait_until("the load has begun", || host.tell("INFO commandstats").contains("cmdstat_xack"));
+        host.tell("CONFIG SET maxmemory 1");
+        assert_fails(&finish(run, std::time::Duration::from_secs(60)), 1, "said that it is full (OOM");
+        assert!(host.tell("DBSIZE").starts_with(":0"));
+    }
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
+    let script = r#"sed 's/^jetstream *{/& max_file_store: 8MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
+    let host = Host::start("nats", ProcessCrash, script);
+    let findings = host.findings();
+    assert!(findings.contains("of 8.0 MiB in use (`max_file_store`)"), "{findings}");
+    assert_fails(&host.load("", "duration = '2s'", HEAVY), 1, "needs at least 25 MiB of storage");
+
+    // Nothing tells beforehand what a service's broker keeps.
+    let carts = host.create("carts", &serde_json::json!({}));
+    let _service = host.subscribe(&carts);
+    std::fs::write(host.dir.path().join("large.txt"), "x".repeat(64 << 10)).unwrap();
+    let flags = "--to carts.messages --group shop --message large.txt --rate 200/s --duration 20s";
+    let load = crate::queuebench(host.dir.path(), &crate::words(&format!("load --at nats={} {flags}", host.address)));
+    assert_fails(&load, 1, "stopped before the storage of nats reached 75% of `max_file_store`");
+
+    let allowed = host.load("", "duration = '500ms'", &format!("{HEAVY} --allow-harm"));
+    let trial = &host.subject()["trials"][0];
+    assert!(trial["delivery"]["rejected"].as_u64() > Some(0), "{trial}: {}", text(&allowed.stderr));
+}
