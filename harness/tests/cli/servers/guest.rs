@@ -174,7 +174,8 @@ fn a_guest_of_redis_does_no_harm() {
 #[ignore = "needs Redis"]
 fn a_full_redis_that_refuses_the_late_group_keeps_its_figures_and_passes_no_gate_on_delivery() {
     let host = Host::start("redis", ProcessCrash, "");
-    let run = host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0 --allow-harm");
+    let run =
+        host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0 --allow-harm");
     wait_until("Redis has stored ten messages", || {
         let statistics = host.tell("INFO commandstats");
         let calls = statistics.split_once("cmdstat_xadd:calls=").and_then(|(_, rest)| rest.split_once(','));

@@ -14,7 +14,10 @@ fn a_load_is_refused_or_stopped_before_it_fills_a_redis() {
     let host = Host::start("redis", ProcessCrash, "");
     host.tell("CONFIG SET maxmemory 8mb maxclients 100");
     let findings = host.findings();
-    assert!(findings.contains("of 8.0 MiB in use (`maxmemory`)") && findings.contains("`maxclients`"), "{findings}");
+    assert!(
+        findings.contains("of 8.0 MiB in use (`maxmemory`)") && findings.contains("`maxclients`"),
+        "{findings}"
+    );
     assert_fails(&host.run("", "--topics 40"), 1, "within 75% of `maxclients`");
     let backlog = host.load("", "duration = '2s'\nconsumers = 'absent'", "--payload 64KiB");
     assert_fails(&backlog, 1, "MiB of memory, and has room for");
@@ -59,7 +62,10 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
     let _service = host.subscribe(&carts);
     std::fs::write(host.dir.path().join("large.txt"), "x".repeat(64 << 10)).unwrap();
     let flags = "--to carts.messages --group shop --message large.txt --rate 200/s --duration 20s";
-    let load = crate::queuebench(host.dir.path(), &crate::words(&format!("load --at nats={} {flags}", host.address)));
+    let load = crate::queuebench(
+        host.dir.path(),
+        &crate::words(&format!("load --at nats={} {flags}", host.address)),
+    );
     assert_fails(&load, 1, "stopped before the storage of nats reached 75% of `max_file_store`");
 
     let allowed = host.load("", "duration = '500ms'", &format!("{HEAVY} --allow-harm"));
