@@ -1,7 +1,7 @@
 //! Hides secrets in a record. Records are meant to be shared, and a profile may hold credentials.
 
 pub(super) use queuebench_harness::profile::HIDDEN;
-use queuebench_harness::profile::{Profile, is_credential};
+use queuebench_harness::profile::{EXPECT, Profile, is_credential};
 use queuebench_harness::subject::Deployment;
 use queuebench_testcontainers::External;
 use serde_json::Value;
@@ -185,6 +185,10 @@ fn hide_in(value: &mut Value, is_secret: bool) {
                 // These stay as they are: the `@` in `nats@2.11.3` or before an image's digest would be mistaken for a
                 // log-in.
                 if ["backend", "image"].contains(&key.as_str()) && value.is_string() {
+                    continue;
+                }
+                // An expectation is no address. A repeated run needs it as it is, or hidden by `hide_inline_values`.
+                if key == EXPECT {
                     continue;
                 }
                 if key == Deployment::SERVER_SETTINGS {
