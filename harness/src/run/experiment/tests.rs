@@ -74,7 +74,10 @@ fn imports_run_one_way() {
 }
 
 fn resolve(flags: &str) -> anyhow::Result<Experiment> {
-    let mut request = Request::default();
+    resolve_from(Request::default(), flags)
+}
+
+fn resolve_from(mut request: Request, flags: &str) -> anyhow::Result<Experiment> {
     read_into(&mut request, &Vec::from_iter(flags.split_whitespace().map(OsString::from)))?;
     request.resolve(Remarks::IGNORED)
 }
@@ -176,13 +179,14 @@ fn the_folder_repeats_a_sweep_with_the_defaults_that_followed_from_its_values() 
 #[test]
 fn replicas_yield_to_a_key_of_the_profile_and_an_address_does_not() {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
-    let text = "name = 'own'\nworkload.payload = '64B'\nsubjects.nats.replicas = 5\n\
+    let text = "name = 'own'\nworkload.payload = '64B'\nsubjects.nats.replicas = 5\nsubjects.kafka = {}\n\
                 subjects.theirs = { backend = 'nats', replicas = 1, at = '127.0.0.1:1' }\n\
                 phase = [{ name = 'load', model = 'open', rate = '10/s', duration = '1s' }]";
     std::fs::write(&file, text).unwrap();
-    let flags =
-        "--backends nats,kafka,theirs --replicas 3 --at theirs=127.0.0.1:2 --slo p99<1s --headroom 1x";
-    let experiment = resolve(&format!("{flags} --profile {}", file.path().display())).unwrap();
+    let flags = "--replicas 3 --at theirs=127.0.0.1:2 --slo p99<1s --headroom 1x";
+    let profile = Some(file.path().display().to_string());
+    let experiment =
+        resolve_from(Request { kind: super::Kind::Profile, profile, ..Request::default() }, flags).unwrap();
     let [nats, kafka, theirs] = &experiment.subjects[..] else { panic!("three systems") };
     assert_eq!(nats.overrides["replicas"].as_integer(), Some(5));
     assert_eq!(kafka.overrides["replicas"].as_integer(), Some(3));
