@@ -8,7 +8,7 @@ use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
 use queuebench::queue::{
-    Assignment, Bound, DeliveryPromise, Durability, Holder, Outcome, Promise, QueueError, SubscribeOptions,
+    Assignment, DeliveryPromise, Durability, Outcome, Promise, QueueError, SubscribeOptions,
 };
 use queuebench::{Job, LoadTest};
 use queuebench_reports::folder::RunFolder;
@@ -153,11 +153,6 @@ impl Driver for Channel {
         bug_in("fatal_error").map(|_bug| "a planted bug".to_owned())
     }
 
-    fn bounds(&self) -> Vec<Bound> {
-        bug_in("bounds");
-        vec![Bound::messages(Holder::Consumer, 1_000, "consumers")]
-    }
-
     async fn assignments_at_server(&self, _: &str) -> Vec<Assignment> {
         bug_in("assignments_at_server");
         Vec::new()
@@ -205,7 +200,7 @@ async fn each_bug_in_each_function_has_its_outcome() {
 
 async fn a_panic_fails_the_test_and_names_the_function() {
     let usual = ["fresh", "open", "promise", "producer", "consumer", "send", "receive", "ack", "remove"];
-    for method in usual.into_iter().chain(["fatal_error", "bounds", "assignments_at_server"]) {
+    for method in usual.into_iter().chain(["fatal_error", "assignments_at_server"]) {
         check(method, Bug::Panics, Some(&format!("`Driver::{method}` panicked: a planted bug"))).await;
     }
     check("handler", Bug::Panics, Some("the handler panicked: a planted bug")).await;

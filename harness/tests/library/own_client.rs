@@ -6,7 +6,9 @@ use queuebench::finding::FindingKind;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
-use queuebench::queue::{DeliveryPromise, Depth, Durability, Outcome, Promise, QueueError, SubscribeOptions};
+use queuebench::queue::{
+    Bound, DeliveryPromise, Depth, Durability, Holder, Outcome, Promise, QueueError, SubscribeOptions,
+};
 use queuebench_harness::subject::Backend;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;
@@ -96,6 +98,11 @@ impl Driver for List {
             ordered_among_consumers: false,
             durability: Durability::Volatile,
         }
+    }
+
+    /// A connection waits for each reply.
+    fn bounds(&self) -> Vec<Bound> {
+        vec![Bound::messages(Holder::Publisher, 1, "producers")]
     }
 
     async fn producer(&self) -> DriverResult<Connection> {
