@@ -11,7 +11,7 @@ use queuebench_queue::{Outcome, Producer, QueueConfig};
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange, free_port};
-use crate::{assert_exit, assert_fails, queuebench, words};
+use crate::{assert_fails, queuebench, words};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -242,7 +242,8 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
     assert!(app.finish(blind).2.contains("a direct one needs --results-key"));
 
     // Another queue takes these results. The run sends its load, and nobody answers.
-    assert_exit(&managed.load(&format!("{results} events --results-key bill.new")), 4);
+    let covered = managed.load(&format!("{results} events --results-key bill.new"));
+    assert_fails(&covered, 1, "no result in `events` had a routing key that fits");
 }
 
 fn notices_limits(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
