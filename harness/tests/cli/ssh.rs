@@ -68,6 +68,12 @@ impl Hosts {
             .expect("ours");
     }
 
+    /// Gives the hosts, and not the runner, the server's address in `NATS_URL`.
+    fn export_address_of(&self, nats: &Nats) {
+        let address = nats.at().replace("--at nats=", "");
+        self.set_program(&format!("export NATS_URL={address}; echo Welcome; exec AGENT"));
+    }
+
     fn begin(&self, line: &str) -> Child {
         self.begin_on("a,b", line)
     }
@@ -113,7 +119,8 @@ fn two_hosts_replay_a_trace_that_only_the_runner_has_and_time_every_message() {
     let nats = Nats::start();
     let rows = (0..9_000).map(|row| format!("{row},payload {row}\n")).collect::<String>();
     fs::write(hosts.dir.path().join("trace.csv"), format!("timestamp,payload\n{rows}")).unwrap();
-    assert_exit(&hosts.run(&format!("run quick.toml {} --clock-tolerance 1us", nats.at())), 0);
+    hosts.export_address_of(&nats);
+    assert_exit(&hosts.run("run quick.toml --at nats --clock-tolerance 1us"), 0);
     let record = record(hosts.dir.path());
     assert!(page(hosts.dir.path()).contains("above the --clock-tolerance"), "{}", record["warnings"]);
     assert!(record["subjects"][0]["version"].as_str().unwrap().starts_with("2."));

@@ -77,7 +77,7 @@ fn a_variable_counts_only_if_it_is_asked_for_and_must_then_be_set() {
     for (line, wanted) in [
         ("plan redis", "--at redis=ADDRESS"),
         ("compare queues --backends redis --on ssh:127.0.0.1 --dry-run", "--at redis=ADDRESS"),
-        ("load --to orders --message quick.toml --rate 1/s --dry-run", "load needs one --at"),
+        ("load --to orders --group billing --message quick.toml --rate 1/s --dry-run", "load needs one --at"),
     ] {
         assert_fails(&with_exported(dir.path(), "127.0.0.1:1", line), 2, wanted);
     }

@@ -211,8 +211,9 @@ fn long_check_hosts_sweep_and_search_for_headroom_and_one_host_loads_a_pipeline(
         let run = hosts.begin_on(hosts_used, &format!("{compare} --rate 20/s --slo p50<5s --headroom 2"));
         assert_fails(&finish(run, LIMIT), 0, "40/s");
     }
-    let pipeline =
-        format!("compare pipeline --backends nats {} --rate 50/s --duration 1s --trials 1", nats.at());
-    assert_exit(&finish(hosts.begin_on_one(&pipeline), LIMIT), 0);
+    let pipeline = "compare pipeline --backends nats --at nats --rate 50/s --duration 1s --trials 1";
+    assert_fails(&finish(hosts.begin_on_one(pipeline), LIMIT), 2, "NATS_URL is not set");
+    hosts.export_address_of(&nats);
+    assert_exit(&finish(hosts.begin_on_one(pipeline), LIMIT), 0);
     assert_eq!(record(hosts.dir.path())["verdicts"]["delivery"], "kept");
 }
