@@ -34,7 +34,7 @@ pub struct Options {
     pub http_addr: String,
     /// The display name; derived from the id if empty.
     pub node_name: String,
-    /// Where Raft listens; made from `http_addr` if empty. For `:8080` that is loopback, unless `advertise_raft_addr` is set.
+    /// Where Raft listens; made from `http_addr` if empty. For `:8080` that is loopback.
     pub raft_addr: String,
     /// Where others reach this node's HTTP. If empty, `http_addr`; if that names no host, with the host of Raft.
     pub advertise_addr: String,
@@ -247,8 +247,6 @@ impl Options {
         });
         let raft_addr = match self.raft_addr.as_str() {
             "" if self.http_addr.is_empty() => Ok(String::new()),
-            // Peers are sent to loopback for an address without a host, so no other interface has to be open.
-            "" if self.advertise_raft_addr.is_empty() => derive_raft_addr(&with_host(&self.http_addr)),
             "" => derive_raft_addr(&self.http_addr),
             text => address("RaftAddr", text).map(|()| text.to_owned()),
         };

@@ -311,7 +311,7 @@ mod tests {
             ("--http-addr :8080 --raft-addr :9001", ":8080", ":9001"),
             ("--bind-host :: --http-port 8081", ":8081", "127.0.0.1:10002"),
             ("--bind-host ::1", "[::1]:8080", "[::1]:10001"),
-            ("--advertise-addr node2:8080 --advertise-raft-addr node2:10001", ":8080", ":10001"),
+            ("--raft-addr :9001 --advertise-raft-addr node2:9001", ":8080", ":9001"),
             ("--raft-addr node2:9001", ":8080", "node2:9001"),
         ] {
             let line = format!("clusternode --node-id n {flags}");
