@@ -17,12 +17,14 @@ pub(super) async fn examine_subject(config: &Value, profile: &Profile) -> Option
     Some(examine(config, access, operations.collect()).await)
 }
 
-/// The findings for the default settings and every operation; `None` for a server other than etcd.
+/// The findings for the default settings and every operation; `None` for a server that is no store.
 pub(crate) async fn examine_server(server: Server, external: &External) -> Option<Findings> {
-    if server != Server::Etcd {
-        return None;
-    }
-    let config = StoreConfig::at(Api::Etcd, external.address.split(','), PROBE);
+    let api = match server {
+        Server::Etcd => Api::Etcd,
+        Server::Kv => Api::Kv,
+        _ => return None,
+    };
+    let config = StoreConfig::at(api, external.address.split(','), PROBE);
     Some(
         examine(config, StoreAccess::external(&external.credentials, false), StoreOperation::ALL.to_vec())
             .await,

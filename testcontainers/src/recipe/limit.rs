@@ -22,7 +22,9 @@ pub(crate) struct Limit {
 pub(crate) enum Effect {
     /// The server refuses or holds back clients.
     Refuses,
-    /// The same, but a fault gives the same signs. So they count only without one, and only if a setting gives the limit.
+    /// The same, and it has no more of something that all its clients share.
+    IsFull,
+    /// As `Refuses`, but a fault gives the same signs. So they count only without one, and only if a setting gives the limit.
     RefusesWithoutReason {
         /// A key and a value with which the queue reports that this limit is not its own.
         unless: Option<(&'static str, &'static str)>,
@@ -46,6 +48,8 @@ pub struct ReachedLimit {
     pub drops_messages: bool,
     /// No setting gives the limit, so it shows that the disk is nearly full.
     pub is_full_disk: bool,
+    /// The server has no more connections or memory for any client.
+    pub is_full: bool,
 }
 
 /// What is known of a server after a trial.
@@ -95,6 +99,7 @@ impl Limit {
             lines,
             drops_messages: self.effect == Effect::Drops,
             is_full_disk: self.effect == Effect::GuardsDisk && !is_configured,
+            is_full: self.effect == Effect::IsFull,
         })
     }
 

@@ -221,7 +221,7 @@ impl Recipe for Nats {
                 what: "its limit on connections",
                 signs: &["maximum connections exceeded"],
                 keys: &["max_connections", "max_conn"],
-                effect: Effect::Refuses,
+                effect: Effect::IsFull,
             },
             Limit {
                 what: "its limit on the messages of a stream",

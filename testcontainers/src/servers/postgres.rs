@@ -195,7 +195,7 @@ impl Recipe for Postgres {
                 what: "its limit on connections",
                 signs: &["too many clients already", "remaining connection slots are reserved"],
                 keys: &["max_connections"],
-                effect: Effect::Refuses,
+                effect: Effect::IsFull,
             },
             Limit {
                 what: "its limit on the time of a statement",

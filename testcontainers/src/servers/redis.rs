@@ -119,7 +119,7 @@ impl Recipe for Redis {
                 what: "its limit on memory",
                 signs: &["oom command not allowed"],
                 keys: &["maxmemory"],
-                effect: Effect::Refuses,
+                effect: Effect::IsFull,
             },
             Limit {
                 what: "its limit on memory, and evicted keys",
@@ -131,7 +131,7 @@ impl Recipe for Redis {
                 what: "its limit on connections",
                 signs: &["rejected_connections grew", "max number of clients reached"],
                 keys: &["maxclients"],
-                effect: Effect::Refuses,
+                effect: Effect::IsFull,
             },
         ]
     }

@@ -17,6 +17,7 @@ mod keys;
 mod leader;
 mod mixed;
 mod own;
+mod quota;
 mod ranges;
 mod recorder;
 mod response;

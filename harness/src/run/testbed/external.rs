@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{ClientSettings, SubjectRequest};
+use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest};
 use queuebench_harness::trial::subscription;
+use queuebench_queue::guest::limits::stopped_at_reply;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
 use queuebench_reports::run::WarningCode;
 use queuebench_stores::store;
-use queuebench_testcontainers::{External, Server, StartOptions};
+use queuebench_testcontainers::{External, LimitEvidence, Server, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Testbed;
@@ -43,6 +44,31 @@ pub(super) fn given_kinds(testbed: &Testbed, request: &SubjectRequest) -> Vec<Se
         .filter(|server| server.external_access().is_some())
         .map(|server| server.backend())
         .collect()
+}
+
+/// Returns the stop at a limit that a pass's `failure` is, if it is one. A shard reports those during its load. Before
+/// that, a client that cannot connect or create its queue fails with the words of the full server.
+pub(super) fn stop_in(
+    testbed: &Testbed,
+    request: &SubjectRequest,
+    failure: &anyhow::Error,
+) -> Option<StoppedAtLimit> {
+    if let Some(stop) = failure.downcast_ref::<StoppedAtLimit>() {
+        return Some(stop.clone());
+    }
+    if Deployment::allows_harm(request) {
+        return None;
+    }
+    let evidence = LimitEvidence { said: format!("{failure:#}"), ..LimitEvidence::default() };
+    for server in testbed.servers.endpoints(request).running {
+        if server.external_access().is_some()
+            && let Some(limit) = server.limits_in(&evidence).into_iter().find(|limit| limit.is_full)
+        {
+            let reply = format!("it reached {}, `{}`", limit.what, limit.setting);
+            return Some(StoppedAtLimit(stopped_at_reply(server.backend().name(), &reply)));
+        }
+    }
+    None
 }
 
 /// The external servers on which a load was stopped at a limit. They get no further load in this run.

@@ -73,10 +73,10 @@ pub(crate) async fn run_pass(
         None => reserve::guard(&testbed.servers, request, pass.profile, load, &stop, bar).await,
     };
     if let Err(failure) = &finished
-        && let Some(stopped) = failure.downcast_ref::<StoppedAtLimit>()
+        && let Some(stopped) = external::stop_in(testbed, request, failure)
     {
-        testbed.full_servers.add(request, &external::given_kinds(testbed, request), stopped);
-        return Err(stopped.clone().into());
+        testbed.full_servers.add(request, &external::given_kinds(testbed, request), &stopped);
+        return Err(stopped.into());
     }
     aftermath::note_ended_servers(finished, testbed.servers.endpoints(request).running).await
 }

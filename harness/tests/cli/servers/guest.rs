@@ -269,7 +269,9 @@ fn a_guest_of_our_own_store_leaves_no_key() {
     let at = format!("kv={}", line.rsplit(' ').next().unwrap());
     // The second trial would refuse a prefix under which the first has left a key.
     let run = crate::queuebench(dir.path(), &["run", "quick.toml", "--at", &at]);
+    let findings = text(&crate::queuebench(dir.path(), &["backends", "--at", &at]).stdout);
     crate::signal(store.id(), rustix::process::Signal::INT);
     crate::finish(store, std::time::Duration::from_secs(60));
     assert_exit(&run, 0);
+    assert!(findings.contains("in use (`--quota-bytes`)"), "{findings}");
 }

@@ -51,11 +51,15 @@ fn the_first_reply_of_a_full_server_ends_a_load_that_saw_no_limit() {
 #[test]
 #[ignore = "needs NATS"]
 fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
-    let script = r#"sed 's/^jetstream *{/& max_file_store: 8MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
+    let script = r#"sed 's/^jetstream {/max_connections: 30, & max_file_store: 8MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
     let host = Host::start("nats", ProcessCrash, script);
     let findings = host.findings();
     assert!(findings.contains("of 8.0 MiB in use (`max_file_store`)"), "{findings}");
     assert_fails(&host.load("", "duration = '2s'", HEAVY), 1, "needs at least 25 MiB of storage");
+
+    // Only the monitoring port shows this limit.
+    let crowded = host.run("", "--topics 20 --trials 2");
+    assert_fails(&crowded, 1, "earlier in this run the load was stopped because nats said that it is full");
 
     // Nothing tells beforehand what a service's broker keeps.
     let carts = host.create("carts", &serde_json::json!({}));

@@ -116,7 +116,7 @@ impl Kv {
         registry: &Registry,
         tracer: Option<SdkTracer>,
     ) -> Arc<Self> {
-        register_gauges(&node, registry);
+        register_gauges(&node, limits.quota_bytes, registry);
         node.set_quota(if limits.quota_bytes > 0 {
             limits.quota_bytes
         } else {
@@ -393,7 +393,9 @@ pub struct Page {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-fn register_gauges(node: &Arc<Node<KvMachine>>, registry: &Registry) {
+fn register_gauges(node: &Arc<Node<KvMachine>>, quota_bytes: u64, registry: &Registry) {
+    let help = "The most that kv_db_bytes may reach; 0 without a quota.";
+    registry.gauge_fn("kv_quota_bytes", help, &[], move || Some(quota_bytes as f64));
     let gauge = |name, help, value: fn(&Store) -> f64| {
         let node = Arc::downgrade(node);
         registry.gauge_fn(name, help, &[], move || Some(node.upgrade()?.machine().read(value)));

@@ -19,6 +19,7 @@ use super::etcd_messages::{
     RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 use super::leader::{Claim, GivenUp, Leader};
+use super::quota::charge;
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 use connections::{Connections, within};
 use errors::{describe, failure, is_of_connection, is_unsupported, is_withheld, says_full};
@@ -29,7 +30,7 @@ mod examine;
 mod space;
 
 pub(super) use examine::examine;
-pub(super) use space::within_quota;
+pub(super) use space::EtcdGauge;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -82,13 +83,7 @@ impl Client for EtcdClient {
     }
 
     async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
-        let _charge = match (&self.allowance, &request) {
-            (Some(allowance), Request::Put { value } | Request::Cas { value, .. }) => {
-                let too_full = || StoreError::Refused("the database is too full".to_owned());
-                Some(allowance.charge(key.len() + value.len()).ok_or_else(too_full)?)
-            }
-            _ => None,
-        };
+        let _charge = charge(self.allowance.as_deref(), key, &request)?;
         let is_write = request.is_write();
         let ask = async |member| self.claim(member).await;
         let exchange = self.exchange(lane, key, &request);

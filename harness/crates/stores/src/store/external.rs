@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::client::{Client, Request};
 use super::etcd::{self, EtcdClient};
-use super::http::HttpClient;
+use super::http::{HttpClient, KvGauge};
 use super::response::StoreResponse;
 use super::{Api, StoreOperation, Target};
 
@@ -19,14 +19,15 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// What the store says about itself, before a load of these operations.
 pub fn examine(target: &Target, operations: &[StoreOperation]) -> Findings {
-    let mut findings = Findings::default();
-    if target.config.api == Api::Etcd {
-        match in_time(async { Ok(etcd::examine(target, operations).await) }) {
-            Ok(found) => findings = found,
-            Err(reason) => findings.obstacles.push(reason),
-        }
-    }
-    findings
+    let examined = match target.config.api {
+        Api::Kv => in_time(async { Ok(KvGauge::new(target).examine().await) }),
+        Api::Etcd => in_time(async { Ok(etcd::examine(target, operations).await) }),
+    };
+    examined.unwrap_or_else(|reason| {
+        let mut findings = Findings::default();
+        findings.obstacles.push(reason);
+        findings
+    })
 }
 
 /// Whether the store has a key under the trial's prefix.

@@ -20,7 +20,12 @@ use serde::Deserialize;
 use super::Target;
 use super::client::{Client, HASH_LIMIT, Request};
 use super::leader::{Claim, GivenUp, Leader};
+use super::quota::charge;
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
+
+mod space;
+
+pub(super) use space::KvGauge;
 
 /// One lane's open connections: to the leader and to its assigned member.
 #[derive(Default)]
@@ -34,7 +39,7 @@ pub(super) struct HttpClient {
     leader: Leader,
     connections: Vec<RefCell<LaneConnections>>,
     timeout: Duration,
-    /// Present if the load must end when the store says that it is full.
+    /// Present if the load must stay within the store's quota.
     allowance: Option<Arc<Allowance>>,
 }
 
@@ -86,6 +91,7 @@ impl Client for HttpClient {
     }
 
     async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
+        let _charge = charge(self.allowance.as_deref(), key, &request)?;
         let is_write = request.is_write();
         let ask = async |member| self.claim(member).await;
         // A request that is given up takes its connection with it, so its response reaches no other.

@@ -15,10 +15,11 @@ use queuebench_model::{Counterexample, Fact, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
 use super::access::{Access, Members};
-use super::etcd::{EtcdClient, within_quota};
-use super::http::HttpClient;
+use super::etcd::{EtcdClient, EtcdGauge};
+use super::http::{HttpClient, KvGauge};
 use super::keys::KeyNames;
 use super::mixed::MixedPlan;
+use super::quota::within_quota;
 use super::recorder::{Record, Recorder};
 use super::subject::Store;
 use super::values::Values;
@@ -44,9 +45,12 @@ pub fn measure(
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> anyhow::Result<(Measurement, StoreResult)> {
+    let shards = spec.shard.of.into();
     match target.config.api {
-        Api::Kv => with_access(Members::<HttpClient>::new(target), plan, spec, out, stop, events),
-        Api::Etcd => within_quota(target, spec.shard.of.into(), stop, |stop| {
+        Api::Kv => within_quota::<KvGauge, _>(target, shards, stop, || {
+            with_access(Members::<HttpClient>::new(target), plan, spec, out, stop, events)
+        }),
+        Api::Etcd => within_quota::<EtcdGauge, _>(target, shards, stop, || {
             with_access(Members::<EtcdClient>::new(target), plan, spec, out, stop, events)
         }),
     }

@@ -2,7 +2,7 @@
 //! [`FILL_PERCENT`] of each. The rest is for its other users.
 //!
 //! Each backend only reads its server, through a *gauge*. This module compares a reading with what a load demands, and
-//! has the words for a load that is refused or stopped. etcd has no queue client, and takes the share and the words.
+//! has the words for a load that is refused or stopped. Stores have no queue client, and take the share and the words.
 
 use std::fmt;
 use std::time::Duration;
@@ -23,14 +23,15 @@ pub fn room(most: u64, used: u64) -> u64 {
 /// Says that a load was stopped short of a limit. `ways_out` is what the user can do beside `--allow-harm`.
 pub fn stopped_short(what: &str, limit: &str, figures: &str, ways_out: &str) -> String {
     format!(
-        "the load was stopped before {what} reached {FILL_PERCENT}% of {limit} ({figures}): {ways_out}, or pass --allow-harm"
+        "the load was stopped before {what} reached {FILL_PERCENT}% of {limit} ({figures} at the last look, and the \
+         writes since could take the rest): {ways_out}, or pass --allow-harm"
     )
 }
 
 /// Says that a load was stopped because `server` gave this `reply`.
 pub fn stopped_at_reply(server: &str, reply: &str) -> String {
     format!(
-        "the load was stopped because {server} said that it is full ({reply}): send fewer bytes, make room there, or pass \
+        "the load was stopped because {server} said that it is full ({reply}): send less load, make room there, or pass \
          --allow-harm"
     )
 }
@@ -95,7 +96,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    pub(crate) fn new(resource: Resource, setting: impl Into<String>, most: u64, used: Option<u64>) -> Self {
+    pub fn new(resource: Resource, setting: impl Into<String>, most: u64, used: Option<u64>) -> Self {
         Self { resource, setting: setting.into(), most, used, copies: 1 }
     }
 
@@ -115,12 +116,11 @@ impl Limit {
     /// Says that a load on `backend` was stopped short of this limit.
     pub fn stopped_short(&self, backend: &str) -> String {
         let what = format!("the {} of {backend}", self.resource.name());
-        let figures = format!("{} at the last look", self.figures());
-        stopped_short(&what, &self.setting, &figures, "lower the rate, the payload or the duration")
+        stopped_short(&what, &self.setting, &self.figures(), "lower the rate, the payload or the duration")
     }
 
     /// Returns why a load that takes `need` of this limit is refused, or `None` if it fits.
-    fn hazard(&self, need: u64) -> Option<String> {
+    pub fn hazard(&self, need: u64) -> Option<String> {
         let Self { resource, setting, .. } = self;
         let name = resource.name();
         let room = self.room();

@@ -1,16 +1,11 @@
-//! Keeps a load from filling an etcd that the run did not start.
-//!
-//! At its quota etcd refuses the writes of every application, until an operator compacts, defragments and clears the
-//! alarm. So the clients charge each write to the trial's allowance, which the readings here renew.
+//! Reads the size and the quota of etcd's database.
 
+use std::cell::Cell;
 use std::fmt;
-use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::anyhow;
 use futures_util::future::join_all;
-use queuebench_harness::runtime::{block_on_local, on_this_thread};
 use queuebench_queue::guest::limits;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::STATUS;
@@ -18,9 +13,7 @@ use super::connections::Connections;
 use super::errors::{describe, is_forbidden, is_withheld};
 use crate::store::Target;
 use crate::store::etcd_messages::{StatusRequest, StatusResponse};
-
-/// Between two readings. etcd's size shows a write within 100 ms.
-const INTERVAL: Duration = Duration::from_secs(1);
+use crate::store::quota::{Gauge, Room, metric};
 
 /// One member's database, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +50,7 @@ impl Space {
     #[expect(clippy::cast_possible_truncation, reason = "Prometheus numbers are floats")]
     fn of_metrics(text: &str) -> Result<Option<Self>, Status> {
         let gauge = |name: &str| {
-            let value =
-                text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+            let value = metric(text, name);
             // A proxy has these gauges too, and never sets them.
             value.filter(|value: &f64| *value != 0.0).ok_or_else(|| Status::not_found(format!("no {name}")))
         };
@@ -81,7 +73,7 @@ impl Space {
     /// Says that a load was stopped short of the quota, after this reading.
     fn stopped_short(self) -> String {
         let ways_out = format!("send fewer bytes, {}", self.remedy());
-        limits::stopped_short("etcd's database", "its quota", &format!("{self} at the last look"), &ways_out)
+        limits::stopped_short("etcd's database", "its quota", &self.to_string(), &ways_out)
     }
 }
 
@@ -93,61 +85,30 @@ impl fmt::Display for Space {
     }
 }
 
-/// Runs one of a trial's `shards`, whose allowance stops it before the database is too full.
-///
-/// # Errors
-/// Those of the trial, and when the size cannot be read.
-pub(in crate::store) fn within_quota<T>(
-    target: &Target,
-    shards: u64,
-    stop: &CancellationToken,
-    trial: impl FnOnce(&CancellationToken) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    if !target.access.guards_quota {
-        return trial(stop);
-    }
-    let first = block_on_local(&on_this_thread()?, async {
-        let connections = Connections::open(&target.config, &target.access, 1).await?;
-        let members = (0..connections.members()).map(|member| Space::read(&connections, member, None));
-        join_all(members).await.into_iter().collect::<Result<Vec<_>, _>>()
-    });
-    let first =
-        first.map_err(|status| anyhow!(describe(&status))).context("cannot read etcd's size and quota")?;
-    let Some(fullest) = first.iter().flatten().min_by_key(|space| space.room()) else {
-        return trial(stop);
-    };
-    target.allowance.renew(fullest.room() / shards, fullest.stopped_short());
-    let runtime = on_this_thread()?;
-    let ended = stop.child_token();
-    std::thread::scope(|scope| {
-        scope.spawn(|| block_on_local(&runtime, ended.run_until_cancelled(renew(target, &first, shards))));
-        let _ends_the_thread = ended.drop_guard_ref();
-        trial(stop)
-    })
+pub(in crate::store) struct EtcdGauge {
+    connections: Connections,
+    /// That of each member, once it has been read.
+    quotas: Vec<Cell<Option<u64>>>,
 }
 
-/// Renews the allowance from each reading, and never returns. Without a reading the allowance stays as it is.
-async fn renew(target: &Target, first: &[Option<Space>], shards: u64) {
-    let connections = loop {
-        match Connections::open(&target.config, &target.access, 1).await {
-            Ok(connections) => break connections,
-            Err(_) => tokio::time::sleep(INTERVAL).await,
-        }
-    };
-    loop {
-        // The next reading shows these bytes. It may not show any that are sent or settled later.
-        let settled = target.allowance.settled();
-        tokio::time::sleep(INTERVAL).await;
-        let mut readings = Vec::new();
-        for (member, first) in first.iter().enumerate() {
-            if let Some(first) = first {
-                readings.push(Space::read(&connections, member, Some(first.quota)));
-            }
-        }
-        let spaces = join_all(readings).await.into_iter().filter_map(|reading| reading.ok()?);
-        if let Some(fullest) = spaces.min_by_key(|space| space.room()) {
-            target.allowance.renew(settled + fullest.room() / shards, fullest.stopped_short());
-        }
+impl EtcdGauge {
+    async fn room_of(&self, member: usize) -> anyhow::Result<Option<Room>> {
+        let read = Space::read(&self.connections, member, self.quotas[member].get()).await;
+        let Some(space) = read.map_err(|status| anyhow!(describe(&status)))? else { return Ok(None) };
+        self.quotas[member].set(Some(space.quota));
+        Ok(Some(Room { bytes: space.room(), stopped_short: space.stopped_short() }))
+    }
+}
+
+impl Gauge for EtcdGauge {
+    async fn open(target: &Target) -> anyhow::Result<Self> {
+        let opened = Connections::open(&target.config, &target.access, 1).await;
+        let connections = opened.map_err(|status| anyhow!(describe(&status)))?;
+        Ok(Self { quotas: vec![Cell::new(None); connections.members()], connections })
+    }
+
+    async fn rooms(&self) -> Vec<anyhow::Result<Option<Room>>> {
+        join_all((0..self.quotas.len()).map(|member| self.room_of(member))).await
     }
 }
 
