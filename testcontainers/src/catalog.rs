@@ -31,12 +31,9 @@ impl Server {
         self.recipe().url(address, password).unwrap_or_else(|| format!("{self}://{address}"))
     }
 
-    /// The [`url`](Self::url) of a server that this process started, or the address alone if its clients take no scheme.
-    pub fn client_url(self, address: &str) -> String {
-        if !self.recipe().has_url_scheme() {
-            return address.to_owned();
-        }
-        self.url(address, self.credentials().password.as_deref())
+    /// As [`url`](Self::url), or the address alone if the server's clients take no scheme.
+    pub fn client_url(self, address: &str, password: Option<&str>) -> String {
+        if self.recipe().has_url_scheme() { self.url(address, password) } else { address.to_owned() }
     }
 
     /// Whether several of them form a cluster, which [`start_cluster`](crate::start_cluster) starts.

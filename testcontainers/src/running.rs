@@ -127,10 +127,15 @@ impl Running {
         &self.address
     }
 
+    /// The address of a server that we have started, as its usual clients want it.
+    pub fn client_url(&self) -> String {
+        self.backend.client_url(&self.address, self.backend.credentials().password.as_deref())
+    }
+
     /// What `--at` needs to reach it: the address, or the URL if we have given the server a password.
     pub fn address_with_login(&self) -> String {
         let has_our_password = self.external_access().is_none() && self.credentials().password.is_some();
-        if has_our_password { self.backend.client_url(&self.address) } else { self.address.clone() }
+        if has_our_password { self.client_url() } else { self.address.clone() }
     }
 
     /// What a client adds to its default settings to get in.

@@ -70,7 +70,7 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
 
     let settings = "current_setting('transaction_isolation') || ' ' || current_setting('synchronous_commit')";
     for (address, is_pooled) in [(pool.as_str(), true), (server.address(), false)] {
-        let url = server.backend().client_url(address);
+        let url = server.backend().url(address, server.credentials().password.as_deref());
         assert_eq!(findings(&url).await.cautions.concat().contains("pooler"), is_pooled);
         let queue =
             open::<Postgres>(address, &json!({ "table": "t", "durability": "volatile" })).await.unwrap();

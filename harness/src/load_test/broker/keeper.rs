@@ -112,7 +112,7 @@ impl<'a> Keeper<'a> {
         settings.map_err(|reason| cannot_start(ErrorKind::WrongValue, reason))?;
         let members = self.servers.endpoints(&self.subject).running;
         Ok(Started {
-            urls: members.iter().map(|member| member.backend().client_url(member.address())).collect(),
+            urls: members.iter().map(|member| member.client_url()).collect(),
             logs: members.iter().copied().filter_map(Running::log_path).map(PathBuf::from).collect(),
         })
     }

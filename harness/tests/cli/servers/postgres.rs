@@ -69,3 +69,21 @@ fn pgmq_is_a_subject_by_name_and_takes_a_local_script() {
     let run = command(dir.path(), &line).env("QUEUEBENCH_PGMQ_SQL", "other.sql").output().unwrap();
     assert_fails(&run, 5, "want the script of pgmq");
 }
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn workers_get_the_password_and_the_files_of_the_run_do_not() {
+    let subjects = "[subjects.postgres]\n[subjects.noting]\nbackend = 'program'\nserver = 'postgres'\n\
+        command = ['sh', '-c', 'printenv QUEUEBENCH_URL >url; printenv POSTGRES_URL >variable']";
+    let dir = with_profile(&format!("{LOAD}{subjects}"));
+    // The program is no worker, so its trial fails.
+    let run = queuebench(dir.path(), &words("run quick.toml --via native --allow-programs"));
+    let read = |file| std::fs::read_to_string(dir.path().join(file)).unwrap_or_else(|_| panic!("{run:?}"));
+    let url = read("url");
+    assert_eq!(read("variable"), url);
+    let password = url.strip_prefix("postgresql://postgres:").unwrap().split_once('@').unwrap().0;
+    assert_eq!(password.len(), 32);
+    let mut search = std::process::Command::new("grep");
+    let found = search.args(["-rlF", password, "reports/runs"]).current_dir(dir.path()).output().unwrap();
+    assert_eq!(found.status.code(), Some(1), "{found:?}");
+}

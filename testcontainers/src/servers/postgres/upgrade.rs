@@ -30,7 +30,7 @@ pub(super) async fn write_lasting_files(members: &[Endpoint]) -> Result<(), Stri
 }
 
 async fn checkpoint(address: &str) -> Result<(), Error> {
-    let url = Server::named("postgres").client_url(address);
+    let url = Server::named("postgres").url(address, Some(super::PASSWORD.as_str()));
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await?;
     // The connection ends when the client is dropped.
     let requests = async move {

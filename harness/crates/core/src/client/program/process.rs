@@ -309,6 +309,6 @@ fn aim_at_our_server(command: &mut Command, config: &ProgramConfig) {
     }
     if let Some(name) = server.address_variable() {
         let first = config.address.split(',').next().unwrap_or_default();
-        command.env(name, server.client_url(first));
+        command.env(name, server.client_url(first, config.password()));
     }
 }
