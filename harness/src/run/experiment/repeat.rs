@@ -51,11 +51,13 @@ const OUTSIDE_THE_PROFILE: &[&str] = &[
 pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -> Flags {
     let Request { load, question, servers, .. } = request;
     let mut flags = request.flags.clone();
+    // The keys that were set by a flag like `--rate`, by `--set` or by a method of `LoadTest`.
     load.write_into(&mut flags);
-    // The objective was fitted to the subjects, and the profile may have asked for a soak test.
+    // Without consumers, a bare `p99` in the objective has become the response time's.
     flags.replace("slo", &question.slo);
+    // The profile may have asked for the soak test.
     flags.replace("hold", question.hold);
-    // These two have a value without their flag: a default, and that of a variable.
+    // The seed may be the default, and the folder may come from a variable.
     flags.replace("seed", [request.seed]);
     flags.replace("data-dir", servers.data_dir.as_ref().map(|folder| folder.display()));
     flags.replace("at", addresses_without_passwords(&servers.sources, &draft.subjects));
