@@ -30,6 +30,8 @@ struct List {
 
 /// The passes of warm-ups that clients with `repeats_in_pass` have begun.
 static PASSES: AtomicU32 = AtomicU32::new(0);
+/// A test checks that the backend `list` ends with it, so no other may have that backend meanwhile.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 struct Connection {
     stream: BufReader<TcpStream>,
@@ -149,6 +151,7 @@ impl Driver for List {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn it_meets_our_faults() {
+    let _turn = TURN.lock().await;
     let (test, _folder) = short("own client", PAYLOAD);
     let test = test.with::<Driven<List>>().backends(["list"]).duration("3s").fault("kill-leader");
     let test = test.gate("list.delivery.consumer_restarts == 0");
@@ -168,6 +171,7 @@ async fn it_meets_our_faults() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_promise_that_breaks_while_fresh_servers_warm_up_fails_the_test() {
+    let _turn = TURN.lock().await;
     // Each warm-up has one pass. The second is that of the fresh server of the soak test.
     let keys = format!("{PAYLOAD}warm_up = '100ms'\nsubjects.list.repeats_in_pass = 2");
     let (test, _folder) = short("fresh servers", &keys);
