@@ -93,16 +93,18 @@ impl Allowance {
         if self.admits(bytes) { Some(Charge(self)) } else { None }
     }
 
-    /// The part of what was spent that has certainly reached the server, if it has `answered` so many writes.
-    pub(crate) fn settled_after(&self, answered: u64) -> u64 {
+    /// The part of what was spent that has certainly reached the server. `counted` are the answers to writes that have no
+    /// [`Charge`].
+    pub(crate) fn settled_after(&self, counted: u64) -> u64 {
+        let answered = counted + self.answered.load(Relaxed);
         let spent = self.spent();
         let in_flight = self.writes.load(Relaxed).saturating_sub(answered);
         spent.saturating_sub(in_flight.saturating_mul(self.largest.load(Relaxed)))
     }
 
-    /// The same for the writes that went through [`charge`](Self::charge).
+    /// The same if all writes go through [`charge`](Self::charge).
     pub fn settled(&self) -> u64 {
-        self.settled_after(self.answered.load(Relaxed))
+        self.settled_after(0)
     }
 
     pub(crate) fn spent(&self) -> u64 {

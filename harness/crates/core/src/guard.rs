@@ -65,6 +65,20 @@ pub fn demand<'a>(
         ClientSettings::Service { queue, .. } => {
             Some((queue, Demand { consumers: OBSERVERS * shards, ..of_clients }))
         }
+        // Its processors are the broker's clients, and they delete what they have processed.
+        ClientSettings::Pipeline { config, broker: Some(broker), .. } => {
+            let ClientSettings::Queue(queue) = &broker.client else { return None };
+            let processors = u64::from(config.processors);
+            let demand = Demand {
+                open_topics: processors,
+                producers: processors,
+                consumers: processors,
+                new_topics: 1,
+                new_groups: 1,
+                ..of_clients
+            };
+            Some((queue, demand))
+        }
         _ => None,
     }
 }
@@ -130,6 +144,8 @@ impl Guard {
         }
         // The plan of a ramp or of an extended load has bytes that may never be sent.
         let demand = Demand { sent_bytes: 0, backlog_bytes: 0, ..demand };
+        // A pipeline's processors have connected already, so a reading counts them.
+        let is_first = is_first && !matches!(client, ClientSettings::Pipeline { .. });
         for server in limits::open(queue, backends, Gauged::ShowingUse).await? {
             let reading = server.read().await?;
             // A reading that lags may still count the clients of the trial before.

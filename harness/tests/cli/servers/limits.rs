@@ -76,3 +76,18 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
     let trial = &host.subject()["trials"][0];
     assert!(trial["delivery"]["rejected"].as_u64() > Some(0), "{trial}: {}", text(&allowed.stderr));
 }
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_pipeline_stays_within_the_limits_of_a_given_broker() {
+    let script = r#"sed 's/^jetstream {/& max_file_store: 1MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
+    let host = Host::start("nats", ProcessCrash, script);
+    let compare = |load: &str| {
+        let flags = format!("--backends nats --at nats={} --trials 1 {load}", host.address);
+        crate::queuebench(host.dir.path(), &crate::words(&format!("compare pipeline {flags}")))
+    };
+    assert_exit(&compare("--rate 50/s --duration 1s"), 0);
+    let stopped = compare("--rate 20/s --duration 20s --payload 600KiB");
+    assert_fails(&stopped, 1, "stopped before the storage of nats reached 75% of `max_file_store`");
+    assert!(host.queues_of_runs().is_empty());
+}

@@ -36,6 +36,8 @@ pub enum ClientSettings {
         strategy: Option<Strategy>,
         /// A queue on each of its brokers.
         witnesses: Vec<QueueConfig>,
+        /// Our own client of its brokers, if the run did not start one of them. It only reads their limits.
+        broker: Option<Box<Configured>>,
     },
     /// A backend that a user's program has added, which reads its settings itself.
     Custom(Custom, Value),

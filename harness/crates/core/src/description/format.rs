@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::program::{self, ProgramConfig};
-use super::{ClientSettings, custom, service};
+use super::{ClientSettings, Configured, custom, service};
 use crate::store::StoreAccess;
 
 /// The null subject has no table, and is this word alone.
@@ -29,6 +29,7 @@ const FUNCTION: &str = "operation/";
 struct Beside {
     strategy: Option<Strategy>,
     witnesses: Vec<QueueConfig>,
+    broker: Option<Value>,
     given: bool,
     access: StoreAccess,
     queue: String,
@@ -56,8 +57,13 @@ impl ClientSettings {
             return Ok(Self::Service { config, queue });
         }
         if let Some(table) = json.get(PIPELINE) {
-            let Beside { strategy, witnesses, .. } = Beside::deserialize(json)?;
-            return Ok(Self::Pipeline { config: Deserialize::deserialize(table)?, strategy, witnesses });
+            let Beside { strategy, witnesses, broker, .. } = Beside::deserialize(json)?;
+            let broker = match broker {
+                Some(json) => Some(Box::new(Configured { client: Self::queue_from_json(&json)?, json })),
+                None => None,
+            };
+            let config = Deserialize::deserialize(table)?;
+            return Ok(Self::Pipeline { config, strategy, witnesses, broker });
         }
         if let Some(table) = json.get(STORE) {
             let Beside { given, access, .. } = Beside::deserialize(json)?;
@@ -97,13 +103,16 @@ impl ClientSettings {
                 json!({ STORE: config, "given": true, "access": access })
             }
             Self::Store { config, .. } => json!({ STORE: config }),
-            Self::Pipeline { config, strategy, witnesses } => {
+            Self::Pipeline { config, strategy, witnesses, broker } => {
                 let mut json = json!({ PIPELINE: config });
                 if let Some(strategy) = strategy {
                     json["strategy"] = json!(strategy);
                 }
                 if !witnesses.is_empty() {
                     json["witnesses"] = json!(witnesses);
+                }
+                if let Some(broker) = broker {
+                    json["broker"] = broker.json.clone();
                 }
                 json
             }

@@ -96,7 +96,7 @@ pub(super) fn configure_from(
             if Deployment::from_request(source.request).replicas > 1 && endpoints.has_given() {
                 return Err(source.refuse("a pipeline has replicas only on servers that the run starts"));
             }
-            configure_pipeline(source, queue)
+            configure_pipeline(source, queue, endpoints, name)
         }
         Family::Queue | Family::InProcessQueue | Family::Custom => configure_queue(source, endpoints, name),
     }
@@ -226,7 +226,12 @@ fn default_queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
-fn configure_pipeline(source: Source<'_>, queue: Backend) -> Result<Configured, SettingsError> {
+fn configure_pipeline(
+    source: Source<'_>,
+    queue: Backend,
+    endpoints: &Endpoints<'_>,
+    name: &str,
+) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     let promised = if queue.is_embedded() {
         Durability::Volatile
@@ -251,7 +256,17 @@ fn configure_pipeline(source: Source<'_>, queue: Backend) -> Result<Configured, 
         }
         None => None,
     };
-    Ok(ClientSettings::Pipeline { config, strategy, witnesses: Vec::new() }.into())
+    let mut broker = None;
+    if endpoints.running.iter().any(|running| running.external_access().is_some()) {
+        let of_queue = SubjectRequest {
+            name: request.name.clone(),
+            backend: queue,
+            durability: None,
+            overrides: toml::Table::new(),
+        };
+        broker = Some(Box::new(configure_from(Source { request: &of_queue, ..source }, endpoints, name)?));
+    }
+    Ok(ClientSettings::Pipeline { config, strategy, witnesses: Vec::new(), broker }.into())
 }
 
 /// The settings of a store.

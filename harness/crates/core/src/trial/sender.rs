@@ -46,7 +46,7 @@ pub(super) struct Sender<P> {
     users_messages: Option<Messages>,
     stamp: Stamp,
     /// Present if the server belongs to somebody else, and shows a limit in bytes.
-    allowance: Option<Arc<Allowance>>,
+    pub(super) allowance: Option<Arc<Allowance>>,
     /// The sequence number of the next message.
     sequence: u64,
     id_buffers: Blocks,

@@ -43,7 +43,7 @@ impl Companions {
         let mut started =
             Self { services: None, nodes: None, queue: name.to_owned(), may_lose_in_failover: false };
         match &mut client {
-            ClientSettings::Pipeline { config: pipeline, strategy, witnesses } => {
+            ClientSettings::Pipeline { config: pipeline, strategy, witnesses, .. } => {
                 let endpoints = servers.endpoints(request);
                 started.services = Some(Services::start(pipeline, *strategy, &endpoints, name, logs).await?);
                 // A witness is a control queue, which shows whether a restarted server has lost its data.

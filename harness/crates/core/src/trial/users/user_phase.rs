@@ -19,12 +19,13 @@ use goose::goose::{
 use goose::metrics::GooseMetrics;
 use goose::{GooseAttack, GooseError, GooseScheduler};
 use parking_lot::Mutex;
-use queuebench_queue::{Outcome, Publisher, Queue, UnknownReason};
+use queuebench_queue::{Outcome, Publisher, Queue, RejectReason, UnknownReason};
 
 use super::super::TrialError;
 use super::super::outcomes::OutcomeTracker;
 use super::super::phase::PhaseOrder;
 use super::super::sender::{ScheduledSend, Sender};
+use crate::allowance::Allowance;
 use crate::client::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 use crate::clock;
 use crate::plan::{Bodies, mix};
@@ -40,6 +41,7 @@ struct PhaseState<P> {
     /// Taken back when the phase is over; a user that comes later sends nothing.
     sender: Mutex<Option<Sender<P>>>,
     tracker: Arc<OutcomeTracker>,
+    allowance: Option<Arc<Allowance>>,
     gateway: GatewayAccess,
     phase: u16,
 }
@@ -64,6 +66,7 @@ pub(in crate::trial) async fn phase<Q: Queue, P: Publisher>(
     sender.tracker.in_flight.set_bound(before.max(order.in_flight));
     let state = Arc::new(PhaseState {
         tracker: Arc::clone(&sender.tracker),
+        allowance: sender.allowance.clone(),
         sender: Mutex::new(Some(sender)),
         gateway,
         phase: order.index,
@@ -163,6 +166,13 @@ impl<P: Publisher> PhaseState<P> {
             self.tracker.in_flight.free(place);
             return Ok(());
         };
+        // The pipeline's client does not count these requests, so each keeps its charge until it is answered.
+        let charge = self.allowance.as_ref().map(|allowance| allowance.charge(message.payload.len()));
+        if let Some(None) = charge {
+            // The allowance has ended the load, and the halt follows in a moment.
+            self.tracker.complete_at(place, Outcome::Rejected(RejectReason::NotSent), clock::now());
+            return Ok(());
+        }
         let request = user
             .get_request_builder(&GooseMethod::Post, PATH)?
             .header("content-type", "application/json")
