@@ -49,7 +49,7 @@ fn servers_inherit_no_variables_and_are_sized_for_the_load() {
 #[test]
 fn a_named_subject_that_did_not_start_is_the_first_caveat_with_its_log() {
     let dir = with_profile(&format!("{LOAD}[subjects.nats]\nprogram = '/usr/bin/false'"));
-    let run = compare(dir.path(), "--backends memory,nats").output().unwrap();
+    let run = compare(dir.path(), "--backends memory,nats --allow-programs").output().unwrap();
     let caveat = words(text(&run.stdout).split("△").nth(1).unwrap()).join(" ");
     let log = caveat.split_once("nats was skipped: see ").expect(&caveat).1;
     let log = log.split(' ').next().unwrap().trim_end_matches('.');

@@ -54,6 +54,7 @@ async fn an_error_has_a_kind_and_names_the_method() {
         assert!(error.kind() == ErrorKind::WrongValue && error.to_string().contains(wanted), "{error}");
     }
     let (absent, _folder) = short("absent", &format!("{PAYLOAD}subjects.nats.program = 'no-such-server'"));
+    let absent = absent.flags(["--allow-programs"]);
     assert_eq!(absent.backends(["nats"]).run().await.unwrap_err().kind(), ErrorKind::MissingServer);
 }
 

@@ -113,7 +113,7 @@ async fn what_cannot_run_is_an_error_that_says_what_to_change() {
         (test().backends(["pipeline-memory"]), "harness = false"),
         (test().fault("kill-consumer"), "harness = false"),
         (test().flags(["--shards", "2"]), "harness = false"),
-        (absent.backends(["memory", "nats"]), "cannot start nats"),
+        (absent.backends(["memory", "nats"]).flags(["--allow-programs"]), "cannot start nats"),
     ] {
         let error = test.run().await.unwrap_err().to_string();
         assert!(error.contains(wanted) && !error.contains("--help"), "{error}");

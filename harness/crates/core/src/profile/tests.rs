@@ -166,7 +166,7 @@ fn stored_profiles_keep_their_keys_in_order() {
         names::<Profile>().unwrap().join(" "),
         "name description differences hold_highest_rate trials budget warm_up shards pacing pacing_slack \
          pacing_slack_above stop_when_behind window drain_deadline workload consumer phase judge_growth gates user \
-         fault subjects"
+         fault subjects input"
     );
     assert_eq!(
         names::<Workload>().unwrap().join(" "),
