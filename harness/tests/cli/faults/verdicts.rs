@@ -11,7 +11,7 @@ use super::{profile, run};
 use crate::process::{finish, signal, start};
 use crate::{assert_exit, assert_fails, page, queuebench, record, text, words};
 
-const RUN: &str = "run quick.toml --via native";
+const RUN: &str = "run quick.toml --via native --allow-programs";
 const REMOVE_STREAMS: &str = "find \"${0%/*}\" -type d -name streams -prune -exec rm -r {} +";
 
 /// The first message in the evidence of the latest run.

@@ -37,7 +37,7 @@ fn the_service_gets_its_credentials_and_the_folder_does_not() {
     std::fs::write(host.dir.path().join("dump.json"), dump).expect("the file is written");
     let load = format!(
         "load --at redis={} --to orders --group shop --message dump.json --rate 10/s --duration 500ms \
-         --header Authorization=hunter2-b --header tenant=north",
+         --header Authorization=hunter2-b --header tenant=north --keep-inputs",
         host.address
     );
     let run = queuebench(host.dir.path(), &words(&load));
