@@ -196,7 +196,8 @@ async fn a_program_that_waits_for_its_broker_ends_when_asked() {
         let _connection =
             tokio::time::timeout(Duration::from_secs(60), silent.accept()).await.unwrap().unwrap();
         waiting.signal("-TERM");
-        assert_eq!(waiting.ended(EXIT_TIMEOUT).await.code(), Some(0), "{queue_type}");
+        let ended = waiting.ended(EXIT_TIMEOUT).await;
+        assert!(ended.success(), "{queue_type}: {ended}");
     }
 }
 

@@ -92,6 +92,8 @@ impl KafkaConfig {
 
     /// How every client reaches the brokers.
     pub(super) fn common(&self) -> ClientConfig {
+        #[cfg(feature = "kafka-tls")]
+        keep_openssl_at_exit();
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", &self.brokers)
@@ -257,8 +259,23 @@ impl KafkaConfig {
     }
 }
 
+/// OpenSSL frees its state when the process exits. A thread that is still making or using a client would then crash, and
+/// the process would end with SIGSEGV in place of its exit code.
+#[cfg(feature = "kafka-tls")]
+#[expect(unsafe_code, reason = "rdkafka has no call for this")]
+fn keep_openssl_at_exit() {
+    const OPENSSL_INIT_NO_ATEXIT: u64 = 0x0008_0000;
+    unsafe extern "C" {
+        fn OPENSSL_init_crypto(options: u64, settings: *const std::ffi::c_void) -> std::ffi::c_int;
+    }
+    // SAFETY: the settings may be null, and any thread may make this call any number of times.
+    unsafe { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, std::ptr::null()) };
+}
+
 /// The `builtin.features` list of this librdkafka build.
 pub(in crate::kafka) fn builtin_features() -> String {
+    #[cfg(feature = "kafka-tls")]
+    keep_openssl_at_exit();
     ClientConfig::new()
         .create_native_config()
         .and_then(|config| config.get("builtin.features"))
