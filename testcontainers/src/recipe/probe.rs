@@ -16,7 +16,7 @@ use crate::request::Credentials;
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout of the first attempt.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(2);
-/// Timeout of the attempts after one that timed out. A probe takes a dozen round trips, and its server may be far away.
+/// Timeout of the attempts after a slow one. A probe takes a dozen round trips, and its server may be far away.
 const PATIENT_ATTEMPT: Duration = Duration::from_secs(8);
 
 /// The reason given for an authentication failure, which is not retried.
@@ -84,10 +84,11 @@ impl From<String> for NotReady {
     }
 }
 
-/// Retries until an attempt succeeds, fails permanently, or `limit` expires.
+/// Retries until an attempt succeeds, fails permanently, or `limit` expires. An attempt is told for how many milliseconds
+/// its client may try to connect. That ends before the attempt does, so that the client's own error is the one to quote.
 pub(crate) async fn repeat(
     limit: Duration,
-    attempt: impl AsyncFn() -> Result<Ready, NotReady>,
+    attempt: impl AsyncFn(u64) -> Result<Ready, NotReady>,
 ) -> Result<Ready, NotReady> {
     let deadline = Instant::now() + limit;
     let mut last = "no answer".to_owned();
@@ -97,16 +98,18 @@ pub(crate) async fn repeat(
         if left.is_zero() {
             return Err(NotReady::Yet(last));
         }
-        match timeout(left.min(patience), attempt()).await {
+        let began = Instant::now();
+        let connect_timeout_ms = patience.as_secs() * 750;
+        match timeout(left.min(patience), attempt(connect_timeout_ms)).await {
             Ok(Ok(ready)) => return Ok(ready),
             Ok(Err(NotReady::Yet(reason))) => last = reason,
             Ok(Err(never)) => return Err(never),
             // If the deadline cut this attempt short, keep the previous error, which says more.
-            Err(_) if left >= patience => {
-                last = format!("no answer within {patience:?}");
-                patience = PATIENT_ATTEMPT;
-            }
+            Err(_) if left >= patience => last = format!("no answer within {patience:?}"),
             Err(_) => {}
+        }
+        if began.elapsed() >= ATTEMPT / 2 {
+            patience = PATIENT_ATTEMPT;
         }
         sleep(INTERVAL).await;
     }

@@ -83,7 +83,7 @@ impl Recipe for Etcd {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
+        Box::pin(repeat(limit, async move |_| attempt(target).await))
     }
 
     fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {

@@ -173,7 +173,7 @@ impl Recipe for Nats {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
+        Box::pin(repeat(limit, async move |_| attempt(target).await))
     }
 
     fn has_monitoring(&self) -> bool {

@@ -58,7 +58,7 @@ impl<N: OwnNode> Recipe for N {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || {
+        Box::pin(repeat(limit, async move |_| {
             N::check_ready(target).await.map(|()| Ready { version: Some(VERSION.to_owned()) })
         }))
     }

@@ -166,7 +166,7 @@ impl Recipe for Postgres {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
+        Box::pin(repeat(limit, async move |connect_timeout_ms| attempt(target, connect_timeout_ms).await))
     }
 
     fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
@@ -366,8 +366,8 @@ fn config(layout: &Layout) -> String {
 }
 
 /// Ready when the server answers a client and reports the configured name.
-async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let config = PostgresConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
+async fn attempt(target: &Target<'_>, connect_timeout_ms: u64) -> Result<Ready, NotReady> {
+    let config = PostgresConfig { connect_timeout_ms, ..target.settings::<Queue>()? };
     let info = inspect(&config).await?;
     target.check_identity(info.get("cluster_name").map_or("", String::as_str))?;
     Ok(Ready {

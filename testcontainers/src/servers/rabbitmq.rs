@@ -158,9 +158,9 @@ impl Recipe for Rabbitmq {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || {
+        Box::pin(repeat(limit, async move |connect_timeout_ms| {
             let mut info =
-                inspect(&RabbitmqConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? }).await?;
+                inspect(&RabbitmqConfig { connect_timeout_ms, ..target.settings::<Queue>()? }).await?;
             target.check_identity(&info.remove("cluster_name").unwrap_or_default())?;
             let named = |version| match other_product(&info) {
                 Some(product) => format!("{product} {version}"),

@@ -85,7 +85,7 @@ impl Recipe for Redis {
     }
 
     fn until_ready<'a>(&self, target: &'a Target<'a>, limit: Duration) -> Readiness<'a> {
-        Box::pin(repeat(limit, async move || attempt(target).await))
+        Box::pin(repeat(limit, async move |connect_timeout_ms| attempt(target, connect_timeout_ms).await))
     }
 
     fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
@@ -211,8 +211,8 @@ fn config(layout: &Layout) -> String {
 }
 
 /// Ready when the server answers a client and has the configured process title.
-async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
-    let config = RedisConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? };
+async fn attempt(target: &Target<'_>, connect_timeout_ms: u64) -> Result<Ready, NotReady> {
+    let config = RedisConfig { connect_timeout_ms, ..target.settings::<Queue>()? };
     let info = inspect(config).await?;
     let title = info.get("proc-title-template").map_or("", String::as_str);
     if let Some(identity) = target.identity
