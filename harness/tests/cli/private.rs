@@ -97,6 +97,8 @@ fn evidence_numbers_the_keys_of_a_trace_and_a_sweep_over_files_has_no_value() {
 #[test]
 fn a_stores_history_and_logs_have_no_key_of_a_trace() {
     let dir = load_of_trace("", "operation = 'mixed'\nin_flight = 8");
+    let keys = "timestamp,key,payload\n1,§#1,a\n2,§#2,b\n3,page?§=1,c\n4,§ 50%,d\n";
+    plant(dir.path(), "trace.csv", keys);
     let run = queuebench(dir.path(), &words("compare kv --backends kv --profile quick.toml --via native"));
     assert_exit(&run, 0);
     let history = dir.path().join(LATEST).join("histories/kv-0.jsonl");

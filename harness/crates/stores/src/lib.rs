@@ -8,3 +8,4 @@ pub mod cluster;
 pub mod consistency;
 mod rejections;
 pub mod store;
+mod url;

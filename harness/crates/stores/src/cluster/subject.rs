@@ -92,7 +92,7 @@ impl Operate for Cluster {
     async fn worker(&self, index: u16, lanes: u32) -> Result<ClusterWorker, String> {
         let timeout = Duration::from_millis(self.config.timeout_ms);
         let key = |name: &Bytes| Key {
-            path: format!("/partitions/key?key={}", escaped(name)),
+            path: format!("/partitions/key?key={}", crate::url::escaped(name)),
             partition: partition_of(name, self.config.partitions),
         };
         Ok(ClusterWorker {
@@ -203,19 +203,6 @@ impl ClusterWorker {
     }
 }
 
-/// Percent-encodes a key for a query string.
-fn escaped(key: &[u8]) -> String {
-    let mut out = String::with_capacity(key.len());
-    for &byte in key {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -225,10 +212,5 @@ mod tests {
         let written = |bytes| Written { key: "t/0/17".to_owned(), bytes };
         assert_eq!(written(15).value(), "t/0/17t/0/17t/0");
         assert_eq!(written(1).value(), "t/0/17", "never shorter than what tells it apart");
-    }
-
-    #[test]
-    fn keys_are_escaped_where_a_query_needs_it() {
-        assert_eq!(escaped(b"user:1 &ok-2"), "user%3A1%20%26ok-2");
     }
 }

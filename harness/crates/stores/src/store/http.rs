@@ -22,6 +22,7 @@ use super::client::{Client, HASH_LIMIT, Request};
 use super::leader::{Claim, GivenUp, Leader};
 use super::quota::charge;
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
+use crate::url::escaped;
 
 mod space;
 
@@ -186,9 +187,10 @@ impl HttpClient {
     }
 }
 
-/// Builds the HTTP request. A trial's keys have only letters, digits, dashes and slashes, so they need no escaping.
 fn build(target: &str, key: &str, request: &Request) -> Result<HttpRequest<Full<Bytes>>, http::Error> {
     let builder = HttpRequest::builder().header(header::HOST, target);
+    let folder = escaped(key.rsplit_once('/').map_or("", |(folder, _)| folder).as_bytes());
+    let key = escaped(key.as_bytes());
     match request {
         Request::Put { value } => {
             builder.method(Method::PUT).uri(format!("/kv/{key}")).body(Full::new(value.clone()))
@@ -207,7 +209,6 @@ fn build(target: &str, key: &str, request: &Request) -> Result<HttpRequest<Full<
         }
         Request::Delete => builder.method(Method::DELETE).uri(format!("/kv/{key}")).body(Full::default()),
         Request::Range { limit } => {
-            let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
             builder.uri(format!("/kv/?prefix={folder}/&after={key}&limit={limit}")).body(Full::default())
         }
     }
