@@ -74,7 +74,7 @@ fn pgmq_is_a_subject_by_name_and_takes_a_local_script() {
 #[ignore = "needs PostgreSQL"]
 fn workers_get_the_password_and_the_files_of_the_run_do_not() {
     let subjects = "[subjects.postgres]\n[subjects.noting]\nbackend = 'program'\nserver = 'postgres'\n\
-        command = ['sh', '-c', 'printenv QUEUEBENCH_URL >url; printenv POSTGRES_URL >variable']";
+        command = ['sh', '-c', 'printenv QUEUEBENCH_URL | tee url; printenv POSTGRES_URL >variable']";
     let dir = with_profile(&format!("{LOAD}{subjects}"));
     // The program is no worker, so its trial fails.
     let run = queuebench(dir.path(), &words("run quick.toml --via native --allow-programs"));

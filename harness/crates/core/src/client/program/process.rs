@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream, SelectAll};
 use parking_lot::Mutex;
 use queuebench_testcontainers::External;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::unix::{OwnedWriteHalf, pipe};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::process::Child;
@@ -107,6 +107,8 @@ impl Launcher {
         let (group, child) = Group::spawn(command)?;
         let tail = Arc::default();
         let log = self.logs.named(format!("{role}-{}", index + 1));
+        let password = config.password().map(str::to_owned);
+        let keeping = keep(output, password, Arc::clone(&tail), Arc::clone(&log));
         Ok(Process {
             name: format!("{role} {}", index + 1),
             group: self.sampler.watch(group),
@@ -115,7 +117,7 @@ impl Launcher {
             lines: SelectAll::new(),
             writers: HashMap::new(),
             accepted: 0,
-            output: AbortOnDropHandle::new(tokio::spawn(keep(output, Arc::clone(&tail), Arc::clone(&log)))),
+            output: AbortOnDropHandle::new(tokio::spawn(keeping)),
             tail,
             log,
             ready_timeout: config.ready_timeout,
@@ -126,14 +128,34 @@ impl Launcher {
     }
 }
 
-async fn keep(mut output: pipe::Receiver, tail: Arc<Mutex<Vec<u8>>>, log: Arc<Mutex<Log>>) {
-    let mut chunk = vec![0; 16 * 1024];
-    while let Ok(length @ 1..) = output.read(&mut chunk).await {
-        log.lock().append(&chunk[..length]);
+/// Copies a program's output into its log and its `tail`, without the `password` that the run has given it.
+async fn keep(
+    output: pipe::Receiver,
+    password: Option<String>,
+    tail: Arc<Mutex<Vec<u8>>>,
+    log: Arc<Mutex<Log>>,
+) {
+    /// A longer line is copied in pieces.
+    const PIECE_BYTES: u64 = 16 * 1024;
+    let mut output = BufReader::new(output);
+    let mut line = Vec::new();
+    while let Ok(1..) = (&mut output).take(PIECE_BYTES).read_until(b'\n', &mut line).await {
+        if let Some(password) = &password {
+            mask(&mut line, password.as_bytes());
+        }
+        log.lock().append(&line);
         let mut tail = tail.lock();
-        tail.extend_from_slice(&chunk[..length]);
+        tail.append(&mut line);
         let excess = tail.len().saturating_sub(TAIL_BYTES);
         tail.drain(..excess);
+    }
+}
+
+fn mask(line: &mut [u8], secret: &[u8]) {
+    for start in 0..line.len() {
+        if line[start..].starts_with(secret) {
+            line[start..start + secret.len()].fill(b'*');
+        }
     }
 }
 
