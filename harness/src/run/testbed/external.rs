@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest};
+use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest, configure_at};
 use queuebench_harness::trial::subscription;
 use queuebench_queue::guest::limits::stopped_at_reply;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
@@ -151,6 +151,26 @@ pub(super) async fn clean_up(testbed: &Testbed, request: &SubjectRequest, spec: 
     };
     if let Err(reason) = removed {
         testbed.ui.say(&format!("{name} may be left on the server: {reason}"));
+    }
+}
+
+/// Removes the queue called `name` from the external brokers of a pipeline that failed. Its processors do that only if
+/// they end in good order. Does nothing for any other subject.
+pub(super) async fn clean_up_pipeline(
+    testbed: &Testbed,
+    request: &SubjectRequest,
+    profile: &Profile,
+    name: &str,
+) {
+    let Ok(configured) = configure_at(request, profile, &testbed.servers.endpoints(request), name) else {
+        return;
+    };
+    let ClientSettings::Pipeline { broker: Some(broker), .. } = configured.client else { return };
+    let ClientSettings::Queue(queue) = broker.client else { return };
+    let groups = [format!("{name}-group")];
+    let removed = tokio::time::timeout(DISCARD_LIMIT, discard(&queue, name, &groups)).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        testbed.ui.say(&format!("{name} may be left on the server"));
     }
 }
 

@@ -67,11 +67,15 @@ pub(crate) async fn run_pass(
     }
     // With a token of its own, this pass can be ended without stopping the run.
     let stop = testbed.stop.child_token();
-    let load = Box::pin(run_with_companions(testbed, benchmark, pass, bar, &stop));
+    let queue_name = format!("qb-{}-{}-{}", benchmark.output.short_id, short_name(request), pass.label);
+    let load = Box::pin(run_with_companions(testbed, benchmark, pass, &queue_name, bar, &stop));
     let finished = match testbed.machines {
         Some(_) => load.await,
         None => reserve::guard(&testbed.servers, request, pass.profile, load, &stop, bar).await,
     };
+    if finished.is_err() {
+        Box::pin(external::clean_up_pipeline(testbed, request, pass.profile, &queue_name)).await;
+    }
     if let Err(failure) = &finished
         && let Some(stopped) = external::stop_in(testbed, request, failure)
     {
@@ -87,15 +91,15 @@ async fn run_with_companions(
     testbed: &Testbed,
     benchmark: &Benchmark,
     pass: &TrialParams<'_>,
+    queue_name: &str,
     bar: &TrialBar,
     stop: &CancellationToken,
 ) -> anyhow::Result<Finished> {
     let Benchmark { request, output, .. } = benchmark;
-    let queue_name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
     let file_name = format!("{}-{}", testbed.file_stem(request), pass.label);
     let logs = output.folder.join("logs");
     let (companions, config) =
-        Companions::start(testbed, request, pass.profile, &queue_name, &logs, &file_name, bar).await?;
+        Companions::start(testbed, request, pass.profile, queue_name, &logs, &file_name, bar).await?;
 
     let trial_id = trial_id(output, request, &pass.label);
     let seed = load_seed(testbed.seed, pass.index);
@@ -114,7 +118,7 @@ async fn run_with_companions(
         spec.profile.gather_workers();
     }
     let scratch = output.folder.join("shards").join(&file_name);
-    let load = Load { testbed, request, pass, companions: &companions, name: &queue_name, shards, bar, stop };
+    let load = Load { testbed, request, pass, companions: &companions, name: queue_name, shards, bar, stop };
     let finished = Box::pin(load.run(&mut spec, &scratch)).await;
 
     let mut finished = companions.stop(finished).await?;
