@@ -155,13 +155,17 @@ fn a_guest_of_redis_does_no_harm() {
     host.tell("CONFIG SET maxmemory 100mb maxmemory-policy volatile-lru");
     assert_fails(&host.run("", ""), 1, "evict the keys of others; --allow-harm");
 
-    // Without `INFO` and `CONFIG`, a run passes only in an empty database.
-    host.tell("ACL SETUSER app on >hunter2 ~qb-* +@all -@dangerous");
+    // Without `INFO` and `CONFIG`, no run can rule out an eviction, which takes the keys of every database.
+    host.tell("ACL SETUSER app on >hunter2 ~qb-* ~played +@all -@dangerous\r\nXGROUP CREATE played shop $");
     host.address = format!("unix://{}/socket?username=app&password=hunter2", host.dir.path().display());
-    assert!(host.findings().contains("the database has keys of others"));
     host.address.push_str("&db=3");
+    assert!(host.findings().contains("may make it evict the keys of others: allow INFO"));
+    std::fs::write(host.dir.path().join("cart.json"), "{}").unwrap();
+    let load =
+        format!("load --at redis={} --to played --group shop --message cart.json --rate 5/s", host.address);
+    assert_fails(&crate::queuebench(host.dir.path(), &crate::words(&load)), 1, "allow INFO");
     assert_fails(
-        &host.run(&format!("at = '{}'", host.address), "--durability power-loss"),
+        &host.run(&format!("at = '{}'", host.address), "--durability power-loss --allow-harm"),
         0,
         "as stated by you",
     );

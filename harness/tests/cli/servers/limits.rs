@@ -57,6 +57,12 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
     assert!(findings.contains("of 8.0 MiB in use (`max_file_store`)"), "{findings}");
     assert_fails(&host.load("", "duration = '2s'", HEAVY), 1, "needs at least 25 MiB of storage");
 
+    assert_fails(&host.run("max_bytes = 8000000", ""), 1, "streams reserve 7.6 MiB");
+    let _orders = host.create("orders", &serde_json::json!({ "max_bytes": 500_000 }));
+    let orders = "stream = 'orders'\nsubject = 'orders.messages'\nmax_bytes = 500000";
+    let shared = host.load(orders, "duration = '2s'", "--payload 16KiB");
+    assert_fails(&shared, 1, "reached 75% of the stream's `max_bytes`");
+
     // Only the monitoring port shows this limit.
     let crowded = host.run("", "--topics 20 --trials 2");
     assert_fails(&crowded, 1, "earlier in this run the load was stopped because nats said that it is full");
@@ -80,7 +86,7 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
 #[test]
 #[ignore = "needs NATS"]
 fn a_pipeline_stays_within_the_limits_of_a_given_broker() {
-    let script = r#"sed 's/^jetstream {/& max_file_store: 1MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
+    let script = r#"sed 's/^jetstream {/max_connections: 12, & max_file_store: 1MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
     let host = Host::start("nats", ProcessCrash, script);
     let compare = |load: &str| {
         let flags = format!("--backends nats --at nats={} --trials 1 {load}", host.address);
@@ -89,5 +95,6 @@ fn a_pipeline_stays_within_the_limits_of_a_given_broker() {
     assert_exit(&compare("--rate 50/s --duration 1s"), 0);
     let stopped = compare("--rate 20/s --duration 20s --payload 600KiB");
     assert_fails(&stopped, 1, "stopped before the storage of nats reached 75% of `max_file_store`");
-    assert!(host.queues_of_runs().is_empty());
+    assert_exit(&compare("--rate 50/s --duration 1s --processors 12"), 1);
+    assert_eq!(host.queues_of_runs(), Vec::<String>::new());
 }

@@ -209,7 +209,10 @@ fn the_user_says_which_of_several_results_counts() {
     assert_exit(&host.load_service(&format!("{load} --expect body.status=SUCCESS")), 4);
     assert_eq!(host.concluded()["counts"]["lost"], 2);
     let page = page(host.dir.path());
-    assert!(page.contains("another value in body.status") && page.contains("reads like an error"), "{page}");
+    assert!(
+        page.contains("another value or none in body.status") && page.contains("reads like an error"),
+        "{page}"
+    );
     assert!(!page.contains("FAILURE") && !page.contains("hunter2"), "{page}");
 
     assert_exit(&host.load_service(&format!("{load} --results-per-message 2")), 0);
@@ -232,7 +235,7 @@ fn a_trimmed_stream_gives_no_pass_and_a_misspelt_one_is_not_created() {
     assert_fails(&run, 1, "its broker removed messages");
 
     // A user who may only write creates no stream under a misspelt name.
-    host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping");
+    host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping +info");
     let address = host.address.trim_start_matches("redis://");
     let flags =
         "--to cards --results bills --match body --timeout 1s --rate 5/s --duration 1s --message cart.json";

@@ -351,6 +351,9 @@ fn pushes_nothing_out(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
     plain.send(&named("capped"), "", 3);
     assert_fails(&plain.load("--to capped --group capped"), 1, "3 unread ones and room for 4 more");
 
+    owner.queue("firm", &json!({ "x-max-length": 6, "x-overflow": "reject-publish" }));
+    assert!(hazards(plain, &Load { to: "firm".to_owned(), ..five.clone() }).contains("room for 4 more"));
+
     let routed = Load { to: "shop".to_owned(), keys: LoadKeys::Shared, ..five };
     assert!(
         hazards(managed, &Load { first_key: "cart.new".to_owned(), ..routed.clone() }).contains("`capped`")

@@ -239,7 +239,7 @@ impl Kafka<'_> {
             messages: 7,
             message_bytes: 30,
             keys: service::LoadKeys::Unique,
-            first_key: String::new(),
+            ..service::Load::default()
         };
         let hazards = self.0.runtime.block_on(service::displacements(&self.config(), &load));
         assert_eq!(hazards.expect("it answers").concat(), "");

@@ -112,7 +112,8 @@ impl Nats {
     }
 
     async fn displacements(&self, subject: &str, messages: u64) -> String {
-        let load = Load { to: subject.to_owned(), messages, message_bytes: 100, ..Load::default() };
+        let duration = Duration::from_secs(messages);
+        let load = Load { to: subject.to_owned(), messages, duration, message_bytes: 100, ..Load::default() };
         service::displacements(&self.config, &load).await.expect("it answers").concat()
     }
 
@@ -134,8 +135,15 @@ impl Nats {
         let refusing =
             json!({ "subjects": ["firm"], "max_msgs": 3, "max_msgs_per_subject": 9, "discard": "new" });
         self.stream("FIRM", refusing).await;
-        assert_eq!(self.displacements("firm", 9).await, "");
+        assert_eq!(self.displacements("firm", 2).await, "");
+        assert!(
+            self.displacements("firm", 3).await.contains("refuses everybody's messages at its `max_msgs`")
+        );
         assert!(self.displacements("firm", 10).await.contains("`max_msgs_per_subject`"));
+
+        self.stream("BRIEF", json!({ "subjects": ["brief"], "max_age": 60_000_000_000_u64 })).await;
+        assert_eq!(self.displacements("brief", 6).await, "");
+        assert!(self.displacements("brief", 7).await.contains("`max_age` of 60s"));
     }
 
     async fn leaves_out_the_servers_copies(&self) {

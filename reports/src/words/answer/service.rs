@@ -251,7 +251,10 @@ fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
 /// Ends the sentence on the results that fail `--expect`, with what the record knows of one.
 fn unexpected_result(results: &ResultFigures) -> String {
     if let Some(fields) = &results.unexpected_fields {
-        return format!(". One has another value in {}. It has {fields}.", and(&results.unmet_places));
+        return format!(
+            ". One has another value or none in {}. It has {fields}.",
+            and(&results.unmet_places)
+        );
     }
     match &results.unexpected_example {
         Some(example) => format!(", such as: {example}"),

@@ -19,7 +19,7 @@ mod load;
 mod names;
 mod published;
 
-pub(crate) use load::DropLimit;
+pub(crate) use load::{DropLimit, RefusalLimit};
 pub use load::{Load, LoadKeys};
 pub use names::Detour;
 pub(crate) use names::{did_you_mean, usual_detours};

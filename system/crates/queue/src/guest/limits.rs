@@ -143,6 +143,21 @@ impl Limit {
             resource.figure(room)
         ))
     }
+
+    /// Returns why a load whose topics reserve so many `bytes` is refused, or `None` if they fit.
+    fn hazard_of_reserving(&self, bytes: u64) -> Option<String> {
+        let reserved = bytes.saturating_mul(self.copies);
+        if !self.resource.is_in_bytes() || reserved <= self.room() {
+            return None;
+        }
+        Some(format!(
+            "the load's streams reserve {}, and there is room for {} within {FILL_PERCENT}% of {} ({}): lower `max_bytes`",
+            self.resource.figure(reserved),
+            self.resource.figure(self.room()),
+            self.setting,
+            self.figures()
+        ))
+    }
 }
 
 impl fmt::Display for Limit {
@@ -157,6 +172,10 @@ pub struct Reading {
     pub limits: Vec<Limit>,
     /// The limits that this user cannot see, each as a clause.
     pub unread: Vec<&'static str>,
+    /// Set if the server may delete the data of others at such a limit, and so never says that it is full.
+    pub blind_spot: Option<&'static str>,
+    /// The bytes that each new topic of the load takes from the server's other users, however empty it stays.
+    pub reserved_by_topic: u64,
 }
 
 /// What a load asks of each of its servers, over all its shards.
@@ -279,7 +298,13 @@ impl GaugedServer {
 
     /// Returns why a load with this `demand` is refused, as a clause for each limit that it does not fit.
     pub fn hazards(&self, reading: &Reading, demand: &Demand) -> Vec<String> {
-        reading.limits.iter().filter_map(|limit| limit.hazard(self.need(limit, demand))).collect()
+        let mut hazards = Vec::from_iter(reading.blind_spot.map(str::to_owned));
+        let reserved = reading.reserved_by_topic.saturating_mul(demand.new_topics);
+        for limit in &reading.limits {
+            hazards.extend(limit.hazard(self.need(limit, demand)));
+            hazards.extend(limit.hazard_of_reserving(reserved));
+        }
+        hazards
     }
 
     /// How much of `limit` the load is certain to take.

@@ -123,6 +123,12 @@ async fn examine(config: &NatsConfig) -> Result<Findings, QueueError> {
                 config.stream
             ));
         }
+        if let Some(most) = info["config"]["max_msgs"].as_u64().filter(|most| *most > 0) {
+            findings.hazards.push(format!(
+                "the load's messages stay in the stream `{}`, and can use up its `max_msgs` of {most}: name a new one, or none",
+                config.stream
+            ));
+        }
         findings.existing = Some(Existing {
             what: format!("the stream `{}`", config.stream),
             oldest,

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::connection::{Connection, ConnectionError, beside, within};
 use super::control::{Control, EVIDENCE, text};
-use super::resp::Item;
 use super::{BACKEND, Redis, RedisConfig, address, entry, failed, other_product};
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::{Durability, QueueError};
@@ -259,13 +258,7 @@ async fn memory(
     let Some(policy) = info.get("maxmemory_policy").or(settings.get("maxmemory-policy")) else {
         findings.fact("memory", UNREAD);
         findings.dropping_policies = None;
-        let unknown = "this user cannot read `maxmemory-policy`, so the load may make the server evict keys";
-        match node.request(&[b"DBSIZE"]).await.map(|mut reply| reply.next()) {
-            Ok(Ok(Item::Number(1..))) => {
-                findings.hazards.push(format!("{unknown}, and the database has keys of others"))
-            }
-            _ => findings.cautions.push(unknown.to_owned()),
-        }
+        // The rule for limits refuses a server that may evict unseen.
         return Ok(());
     };
     let limit = limit.map_or("unknown", String::as_str);

@@ -1,9 +1,17 @@
-//! Decides whether a load can push the messages of others out of a destination that drops its oldest at a limit.
+//! Decides whether a load can cost others their messages at a limit of its destination.
 //!
-//! A load test may overload its service, so we assume that the service reads nothing meanwhile. Messages that every reader has
-//! passed are not at stake: the limit is there to remove them.
+//! A load test may overload its service, so we assume that the service reads nothing meanwhile. At a limit on its length, a
+//! destination drops its oldest messages or refuses new ones. Dropping those that every reader has passed does no harm: the
+//! limit is there to remove them.
 
 use std::fmt;
+use std::time::Duration;
+
+use crate::guest::SHORT_RETENTION_MS;
+use crate::guest::limits::{FILL_PERCENT, room};
+
+/// A message may wait for this many times the length of a load, if the service is that much too slow.
+const OVERLOAD_FACTOR: u32 = 10;
 
 /// What one trial sends to a service.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +21,7 @@ pub struct Load {
     /// The service's group.
     pub group: Option<String>,
     pub messages: u64,
+    pub duration: Duration,
     /// The size of the longest message.
     pub message_bytes: u64,
     pub keys: LoadKeys,
@@ -43,6 +52,19 @@ pub(crate) struct DropLimit {
     pub(crate) unread: u64,
 }
 
+/// A limit at which a destination refuses new messages.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefusalLimit {
+    /// The broker's name for it, like `max_msgs`.
+    pub(crate) setting: &'static str,
+    /// Its value at the broker.
+    pub(crate) value: u64,
+    /// How much of that is in use.
+    pub(crate) used: u64,
+    /// How much of it one of our messages takes.
+    pub(crate) per_message: u64,
+}
+
 impl fmt::Display for DropLimit {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "`{}` of {}", self.setting, self.value)
@@ -68,6 +90,33 @@ impl Load {
             limit.unread, self.messages
         ))
     }
+
+    /// The hazard, if the load can take the destination too near to the limit.
+    pub(crate) fn filling(&self, what: &str, limit: RefusalLimit) -> Option<String> {
+        let RefusalLimit { setting, value, used, per_message } = limit;
+        let room = room(value, used) / per_message.max(1);
+        if self.messages <= room {
+            return None;
+        }
+        Some(format!(
+            "{what} refuses everybody's messages at its `{setting}` of {value}. Within {FILL_PERCENT}% of that it has room for \
+             {room} more, and the load has {}: send fewer, or raise the limit",
+            self.messages
+        ))
+    }
+
+    /// The hazard, if the messages of others can reach the age limit `setting` while they wait behind the load.
+    pub(crate) fn expiry(&self, what: &str, setting: &str, age: Duration) -> Option<String> {
+        let longest_wait = self.duration.saturating_mul(OVERLOAD_FACTOR);
+        if age >= longest_wait.min(Duration::from_millis(SHORT_RETENTION_MS)) {
+            return None;
+        }
+        Some(format!(
+            "{what} drops a message after its `{setting}` of {age:?}, so those of others can expire behind the load: keep a \
+             trial within {:?}, or raise the limit",
+            age / OVERLOAD_FACTOR
+        ))
+    }
 }
 
 #[cfg(test)]
@@ -82,5 +131,24 @@ mod tests {
         assert_eq!(load.overflow("the stream `s`", limit), None);
         let hazard = load.overflow("the stream `s`", DropLimit { unread: 41, ..limit }).unwrap();
         assert!(hazard.contains("`max_bytes` of 10000") && hazard.contains("room for 59 more"), "{hazard}");
+    }
+
+    #[test]
+    fn a_load_leaves_a_quarter_of_a_destination_that_refuses_messages() {
+        let load = Load { messages: 60, ..Load::default() };
+        let limit = RefusalLimit { setting: "max_bytes", value: 10_000, used: 1_500, per_message: 100 };
+        assert_eq!(load.filling("the stream `s`", limit), None);
+        let hazard = load.filling("the stream `s`", RefusalLimit { used: 1_501, ..limit }).unwrap();
+        assert!(hazard.contains("room for 59 more"), "{hazard}");
+    }
+
+    #[test]
+    fn only_a_short_age_limit_is_a_hazard() {
+        let expiry = |load_s, age_s| {
+            let load = Load { duration: Duration::from_secs(load_s), ..Load::default() };
+            load.expiry("the stream `s`", "max_age", Duration::from_secs(age_s))
+        };
+        assert_eq!([expiry(6, 60), expiry(86_400, 3_600)], [None, None]);
+        assert!(expiry(7, 60).unwrap().contains("keep a trial within 6s"));
     }
 }

@@ -33,6 +33,7 @@ impl ServiceConfig {
             to: self.to.clone(),
             group: self.group.clone(),
             messages,
+            duration: profile.planned_duration(),
             message_bytes: outline.longest_message(),
             keys,
             first_key: String::from_utf8_lossy(&outline.example().key).into_owned(),

@@ -56,6 +56,8 @@ struct Server {
     /// Each says that the user could read this when the gauge was opened. Asking in vain takes a whole timeout.
     shows_account: bool,
     has_monitor: bool,
+    /// Whether the load's stream was there before, and so belongs to others.
+    shares_stream: bool,
     /// The server's limit, less what other accounts have reserved.
     reservable: Option<u64>,
 }
@@ -75,11 +77,14 @@ async fn open(config: &NatsConfig) -> Result<Box<dyn Gauge>, QueueError> {
         kind: if config.storage == NatsStorage::File { FILE } else { MEMORY },
         shows_account: false,
         has_monitor: false,
+        shares_stream: false,
         reservable: None,
     };
     server.has_monitor = matches!(server.monitor_page().await, Some(Ok(_)));
     if let Ok(account) = server.ask("INFO".to_owned()).await {
         server.shows_account = true;
+        server.shares_stream =
+            !config.stream.starts_with(RUN_PREFIX) && server.stream_info().await?.is_some();
         // A cluster checks a stream's settings before its reservation.
         if !server.has_monitor && !server.is_clustered {
             let reserved = account[format!("reserved_{}", server.kind.field)].as_u64().unwrap_or(0);
@@ -93,6 +98,12 @@ impl Server {
     async fn ask(&self, subject: String) -> Result<Value, QueueError> {
         let answer = timeout(self.config.request_timeout(), account::ask(&self.js, subject)).await;
         answer.map_err(|_| failed("no answer about the server's limits"))?.map_err(failed)
+    }
+
+    /// `None` if the load's stream does not exist.
+    async fn stream_info(&self) -> Result<Option<Value>, QueueError> {
+        let info = self.ask(format!("STREAM.INFO.{}", self.config.stream)).await?;
+        Ok(if info.get("config").is_some() { Some(info) } else { None })
     }
 
     /// `None` without `monitor_url`.
@@ -174,8 +185,8 @@ impl Server {
 
     /// Adds the limits of a stream that the load shares with others. A limit on consumers holds for each stream alone.
     async fn add_stream(&self, account: &Value, limits: &mut Vec<Limit>) -> Result<(), QueueError> {
-        let info = self.ask(format!("STREAM.INFO.{}", self.config.stream)).await?;
-        let Some(settings) = info.get("config") else { return Ok(()) };
+        let Some(info) = self.stream_info().await? else { return Ok(()) };
+        let settings = &info["config"];
         let of_consumers = [&settings["max_consumers"], &account["limits"]["max_consumers"]];
         if let Some(most) = of_consumers.into_iter().filter_map(limit_at).min() {
             let used = info["state"]["consumer_count"].as_u64();
@@ -184,7 +195,6 @@ impl Server {
         // A stream that discards its oldest messages refuses no write.
         if let Some(most) = limit_at(&settings["max_bytes"])
             && settings["discard"] == "new"
-            && self.config.max_bytes.is_none()
         {
             let used = info["state"]["bytes"].as_u64();
             limits.push(Limit::new(self.kind.resource, "the stream's `max_bytes`", most, used));
@@ -213,8 +223,10 @@ impl Gauge for Server {
                     return Err(failed(format!("asking for the account's limits: {reason}")));
                 }
                 self.add_account(&account, &mut reading.limits);
-                if !self.config.stream.starts_with(RUN_PREFIX) {
+                if self.shares_stream {
                     self.add_stream(&account, &mut reading.limits).await?;
+                } else {
+                    reading.reserved_by_topic = self.config.max_bytes.unwrap_or(0);
                 }
             } else {
                 reading

@@ -157,7 +157,8 @@ impl PublishConnection {
                 stored.add(self, slot, &message.payload);
             }
             PublishResponse::Rejected(reason) => {
-                let limits_own_stream = self.config.max_bytes.or(self.config.max_messages).is_some();
+                let limits_own_stream = self.config.stream.starts_with(crate::guest::RUN_PREFIX)
+                    && self.config.max_bytes.or(self.config.max_messages).is_some();
                 if says_server_full(&message.payload, limits_own_stream) {
                     self.counters.errors.note_server_full(&description(&message.payload));
                 }

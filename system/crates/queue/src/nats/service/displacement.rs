@@ -1,10 +1,12 @@
-//! Finds out whether a load can make a stream discard messages that a consumer has not acknowledged.
+//! Finds out whether a load can fill a stream, or make it discard messages that a consumer has not acknowledged.
+
+use std::time::Duration;
 
 use super::link::Link;
 use super::streams::{Progress, Settings, State};
 use crate::QueueError;
 use crate::nats::NatsConfig;
-use crate::service::{DropLimit, Load};
+use crate::service::{DropLimit, Load, RefusalLimit};
 
 /// What a stream in files adds to a message, beside its subject.
 const RECORD_OVERHEAD: u64 = 34;
@@ -14,11 +16,18 @@ pub(super) async fn find(config: &NatsConfig, load: &Load) -> Result<Vec<String>
     let mut link = Link::open(config, 64).await?;
     let mut hazards = Vec::new();
     for stream in link.streams_that_store(&load.to).await?.unwrap_or_default() {
+        let name = &stream.config.name;
+        let what = format!("the stream `{name}`");
+        if stream.config.max_age > 0 {
+            hazards.extend(load.expiry(&what, "max_age", Duration::from_nanos(stream.config.max_age)));
+        }
+        for limit in refusal_limits(&stream.config, &stream.state, load) {
+            hazards.extend(load.filling(&what, limit));
+        }
         let limits = drop_limits(&stream.config, load);
         if limits.is_empty() {
             continue;
         }
-        let name = &stream.config.name;
         let unread = match link.consumers(name).await? {
             Some(consumers) => unread(&stream.state, &consumers),
             None => 0,
@@ -30,13 +39,31 @@ pub(super) async fn find(config: &NatsConfig, load: &Load) -> Result<Vec<String>
             {
                 limit.unread = unread.min(of_subject);
             }
-            hazards.extend(load.overflow(&format!("the stream `{name}`"), limit));
+            hazards.extend(load.overflow(&what, limit));
         }
     }
     Ok(hazards)
 }
 
-/// The limits at which the stream discards its oldest messages. At the others it refuses new ones.
+/// The limits at which the stream refuses new messages.
+fn refusal_limits(stream: &Settings, state: &State, load: &Load) -> Vec<RefusalLimit> {
+    let mut limits = Vec::new();
+    if stream.discard != "new" {
+        return limits;
+    }
+    if stream.max_msgs > 0 {
+        let value = stream.max_msgs.cast_unsigned();
+        limits.push(RefusalLimit { setting: "max_msgs", value, used: state.messages, per_message: 1 });
+    }
+    if stream.max_bytes > 0 {
+        let value = stream.max_bytes.cast_unsigned();
+        let per_message = load.message_bytes + RECORD_OVERHEAD + load.to.len() as u64;
+        limits.push(RefusalLimit { setting: "max_bytes", value, used: state.bytes, per_message });
+    }
+    limits
+}
+
+/// The limits at which the stream discards its oldest messages.
 fn drop_limits(stream: &Settings, load: &Load) -> Vec<DropLimit> {
     let mut limits = Vec::new();
     let discards_old = stream.discard != "new";

@@ -26,6 +26,8 @@ pub(super) struct Settings {
     pub(super) max_msgs: i64,
     pub(super) max_msgs_per_subject: i64,
     pub(super) max_bytes: i64,
+    /// In nanoseconds.
+    pub(super) max_age: u64,
     pub(super) max_msg_size: i64,
     pub(super) sealed: bool,
     pub(super) mirror: Option<Source>,

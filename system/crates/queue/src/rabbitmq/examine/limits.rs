@@ -107,7 +107,7 @@ impl Cluster {
 impl Gauge for Cluster {
     fn read(&self) -> BoxFuture<'_, Result<Reading, QueueError>> {
         Box::pin(async move {
-            let mut reading = Reading { limits: self.counted.clone(), unread: Vec::new() };
+            let mut reading = Reading { limits: self.counted.clone(), ..Reading::default() };
             let Some(nodes) = self.list(NODES).await? else {
                 reading.unread.push(super::NEEDS_MANAGEMENT);
                 return Ok(reading);

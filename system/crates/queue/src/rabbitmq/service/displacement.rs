@@ -1,4 +1,4 @@
-//! Finds out whether a load can make a queue drop the messages of others at a limit on its length.
+//! Finds out whether a load can make a queue drop or refuse the messages of others at a limit.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::super::RabbitmqConfig;
 use super::super::connection::{Connection, ConnectionError};
 use super::topology;
 use crate::QueueError;
-use crate::service::{DropLimit, Load, LoadKeys};
+use crate::service::{DropLimit, Load, LoadKeys, RefusalLimit};
 
 pub(super) async fn find(config: &RabbitmqConfig, load: &Load) -> Result<Vec<String>, QueueError> {
     let mut connection = Connection::open(config).await?;
@@ -32,6 +32,21 @@ pub(super) async fn find(config: &RabbitmqConfig, load: &Load) -> Result<Vec<Str
             let capacity = load.count_in(value, 0);
             let limit = DropLimit { setting: "max-length-bytes", value, capacity, unread };
             hazards.extend(load.overflow(&what, limit));
+        }
+        if let Some(value) = queue.refusing_length {
+            let limit = RefusalLimit { setting: "max-length", value, used: unread, per_message: 1 };
+            hazards.extend(load.filling(&what, limit));
+        }
+        if let Some(value) = queue.refusing_bytes {
+            // AMQP tells only the number of the waiting messages, so they count as long as ours.
+            let per_message = load.message_bytes;
+            let used = unread.saturating_mul(per_message);
+            hazards.extend(
+                load.filling(&what, RefusalLimit { setting: "max-length-bytes", value, used, per_message }),
+            );
+        }
+        if let Some(ttl) = queue.ttl {
+            hazards.extend(load.expiry(&what, "message-ttl", ttl));
         }
     }
     connection.close().await;

@@ -90,9 +90,12 @@ pub(super) struct Queue {
     /// False also if the server does not show its type.
     pub(super) is_classic: bool,
     pub(super) ttl: Option<Duration>,
-    /// The limits at which it drops its oldest messages. One at which it refuses new ones is left out.
+    /// The limits at which it drops its oldest messages.
     pub(super) max_length: Option<u64>,
     pub(super) max_bytes: Option<u64>,
+    /// Those at which it refuses new ones.
+    pub(super) refusing_length: Option<u64>,
+    pub(super) refusing_bytes: Option<u64>,
 }
 
 impl Queue {
@@ -110,6 +113,9 @@ impl Queue {
         if overflows.is_empty() || overflows.contains(&"drop-head") {
             queue.max_length = lowest("max-length");
             queue.max_bytes = lowest("max-length-bytes");
+        } else {
+            queue.refusing_length = lowest("max-length");
+            queue.refusing_bytes = lowest("max-length-bytes");
         }
         queue
     }

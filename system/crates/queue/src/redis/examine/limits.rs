@@ -46,7 +46,7 @@ async fn open(config: Arc<RedisConfig>) -> Result<Box<dyn Gauge>, QueueError> {
 
 impl Node {
     async fn new(control: Control, place: String) -> Result<Self, QueueError> {
-        let settings = control.settings(&["maxmemory", "maxclients"]).await?;
+        let settings = control.settings(&["maxmemory", "maxmemory-policy", "maxclients"]).await?;
         Ok(Self { control, place, settings })
     }
 
@@ -62,6 +62,11 @@ impl Node {
                 reading.limits.push(Limit::new(Resource::Memory, format!("`maxmemory`{place}"), most, used));
             }
         }
+        if self.may_evict_unseen(info) {
+            reading.blind_spot = Some(
+                "this user cannot see how full the server is, so the load may make it evict the keys of others: allow INFO",
+            );
+        }
         match self.number(info, "maxclients") {
             None => reading.unread.push("`maxclients` cannot be read without INFO or CONFIG"),
             Some(most) => {
@@ -74,6 +79,19 @@ impl Node {
                     used,
                 ));
             }
+        }
+    }
+
+    /// An eviction takes the keys of every database, and no reply tells of it.
+    fn may_evict_unseen(&self, info: &BTreeMap<String, String>) -> bool {
+        let policy = info.get("maxmemory_policy").or(self.settings.get("maxmemory-policy"));
+        if policy.is_some_and(|policy| policy == "noeviction") {
+            return false;
+        }
+        match self.number(info, "maxmemory") {
+            Some(0) => false,
+            Some(_) => self.number(info, "used_memory").is_none(),
+            None => true,
         }
     }
 

@@ -1,6 +1,6 @@
-//! Finds out whether a load can make a topic drop the messages of others, by compaction or at its limit in bytes.
+//! Finds out whether a load can make a topic drop the messages of others, by compaction or at a limit.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Admin, new_status};
 use crate::QueueError;
@@ -25,6 +25,12 @@ pub(super) fn find(config: KafkaConfig, load: &Load) -> Result<Vec<String>, Queu
     }
 
     // No limit is -1.
+    let age_ms = settings.get("retention.ms").and_then(|ms| ms.parse::<u64>().ok());
+    if let Some(age_ms) = age_ms
+        && policy.contains("delete")
+    {
+        hazards.extend(load.expiry(&what, "retention.ms", Duration::from_millis(age_ms)));
+    }
     let most_bytes = settings.get("retention.bytes").and_then(|bytes| bytes.parse::<u64>().ok());
     if let Some(most_bytes) = most_bytes
         && policy.contains("delete")
