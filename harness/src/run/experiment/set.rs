@@ -96,9 +96,8 @@ pub(super) fn refuse_other_setter(
             "durability" if servers.durability.is_some() => {
                 Err(assignment.refuse(&format!("--durability {CONFLICT}")))
             }
-            "at" | Deployment::ALLOW_HARM => {
-                Err(assignment.refuse("give each server a system in a profile instead"))
-            }
+            "at" => Err(assignment.refuse("give each server a system in a profile instead")),
+            Deployment::ALLOW_HARM => Err(assignment.refuse("only --allow-harm can allow that")),
             _ => Ok(()),
         };
     }

@@ -313,7 +313,8 @@ impl ServiceConfig {
         if reads_results && messages.is_some_and(|messages| !messages.has_ids()) {
             return refuse(
                 "match",
-                "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header",
+                "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header. A dump's \
+                 placeholders are not filled, so give one with --key or --header",
             );
         }
         if !reads_results && !self.expect.is_empty() {
@@ -339,7 +340,9 @@ impl ServiceConfig {
             if sends_keys {
                 return refuse(
                     "server",
-                    format!("names {server}, whose messages have no key; send it as a header"),
+                    format!(
+                        "names {server}, whose messages have no key, but --key or a dump gives one; send it as a header"
+                    ),
                 );
             }
         }

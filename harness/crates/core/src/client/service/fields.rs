@@ -42,7 +42,7 @@ pub(crate) fn places(result: &Message) -> Vec<String> {
 fn fields_of(result: &Message) -> Vec<Field> {
     let mut fields = Vec::new();
     if !result.key.is_empty() {
-        fields.push(Field { place: "key".to_owned(), content: format!("{} bytes", result.key.len()) });
+        fields.push(Field { place: "key".to_owned(), content: size(&result.key) });
     }
     for (name, value) in result.headers.iter().take(HEADERS_MAX) {
         // Where a message is a list of fields, its body is one of them.
@@ -135,7 +135,11 @@ fn describe_text(kind: &str, bytes: &[u8]) -> String {
     let mut words = text.split(|character: char| !character.is_ascii_alphabetic());
     let is_like_error = words.any(is_error_word);
     let remark = if is_like_error { " that reads like an error" } else { "" };
-    format!("{kind} of {} bytes{remark}", bytes.len())
+    format!("{kind} of {}{remark}", size(bytes))
+}
+
+fn size(bytes: &[u8]) -> String {
+    if bytes.len() == 1 { "1 byte".to_owned() } else { format!("{} bytes", bytes.len()) }
 }
 
 fn is_error_word(word: &str) -> bool {
@@ -154,7 +158,7 @@ mod tests {
             ..Message::new(r#"{"items":[{"amount":7,"note":null,"paid":true,"status":"FAILED"}]}"#)
                 .with_key("k7")
         };
-        let wanted = "key (2 bytes), header.kind (text of 4 bytes), header.* (text of 1 bytes), body.items.amount (number), \
+        let wanted = "key (2 bytes), header.kind (text of 4 bytes), header.* (text of 1 byte), body.items.amount (number), \
                       body.items.note (null), body.items.paid (true or false), \
                       body.items.status (text of 6 bytes that reads like an error)";
         assert_eq!(describe_fields(&result), wanted);
