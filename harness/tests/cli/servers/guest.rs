@@ -156,7 +156,8 @@ fn a_guest_of_redis_does_no_harm() {
     assert_fails(&host.run("", ""), 1, "evict the keys of others; --allow-harm");
 
     // Without `INFO` and `CONFIG`, no run can rule out an eviction, which takes the keys of every database.
-    host.tell("ACL SETUSER app on >hunter2 ~qb-* ~played +@all -@dangerous\r\nXGROUP CREATE played shop $");
+    host.tell("ACL SETUSER app on >hunter2 ~qb-* ~played +@all -@dangerous");
+    host.tell("SELECT 3\r\nXGROUP CREATE played shop $ MKSTREAM");
     host.address = format!("unix://{}/socket?username=app&password=hunter2", host.dir.path().display());
     host.address.push_str("&db=3");
     assert!(host.findings().contains("may make it evict the keys of others: allow INFO"));
