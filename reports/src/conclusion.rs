@@ -17,6 +17,7 @@ mod concluded;
 mod consumers;
 mod curve;
 pub(crate) mod faults;
+mod figures;
 mod finding;
 mod findings;
 pub mod gate;
@@ -25,6 +26,7 @@ mod jobs;
 pub(crate) mod limit;
 mod main_change;
 pub(crate) mod main_figures;
+mod more_trials;
 pub(crate) mod objective;
 mod own_choice;
 pub(crate) mod parts;
@@ -49,11 +51,12 @@ pub(crate) use concluded::{Concluded, Progress, Subject, TrialSeries};
 #[cfg(test)]
 pub(crate) use curve::RangeRanking;
 pub(crate) use curve::{Curves, Range, Reach, SubjectCurve};
+pub(crate) use figures::Reading;
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
 pub(crate) use main_change::{MainChange, Outcome, RunChanges, SubjectChanges, Value};
-pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
+pub(crate) use objective::{HEADROOM_FOLDER, Miss, Objective, ObjectiveResult, hold::how_cut};
 pub(crate) use own_choice::DecidingWait;
 pub(crate) use ranking::{
     Entry,
@@ -72,6 +75,7 @@ pub(crate) use upgrade::UpgradeResult;
 
 pub use comparisons::KEY_METRICS;
 pub use finding::{Finding, FindingKind};
+pub use more_trials::{OpenLimit, open_limits};
 pub use run_comparison::RunComparison;
 pub(crate) use statistics::is_mostly_our_delay;
 pub use statistics::{
@@ -79,9 +83,11 @@ pub use statistics::{
     measure_faults, rate_step, short_of_calm_trials,
 };
 pub use subject::{Counts, StageCounts, SubjectConclusion};
-pub use summarize::{follow_gates, summarize};
+pub use summarize::summarize;
+pub use table::VerdictTable;
 
-use table::VerdictTable;
+use gate::GateVerdicts;
+use limit::LimitOutcome;
 
 /// The words of each verdict, the worst first.
 const CONSISTENCY: [&str; 3] = ["violated", "undecided", "linearizable"];
@@ -101,6 +107,8 @@ pub struct Conclusion {
     curve: Option<Curves>,
     #[serde(skip)]
     objective: Option<Objective>,
+    #[serde(skip)]
+    pub gates: GateVerdicts,
     /// Whether any subject acknowledged any of the measured load.
     #[serde(skip)]
     pub has_measured: bool,
@@ -122,17 +130,23 @@ pub enum Ending {
 }
 
 impl Conclusion {
-    /// Of a run that is no sweep. Its statistics must be filled in.
-    pub fn from_run(run: &Run) -> Self {
-        Self::of_run(run, &VerdictTable::from_run(run), Vec::new())
+    /// Of a run that is no sweep.
+    pub fn from_run(mut run: Run) -> Self {
+        let table = summarize(&mut run);
+        Self::from_table(&run, &table)
+    }
+
+    /// The same for a run that has been [summarized](summarize).
+    pub fn from_table(run: &Run, table: &VerdictTable) -> Self {
+        Self::with_points(run, table, Vec::new())
     }
 
     #[cfg(test)]
     pub(crate) fn of_record(record: &crate::record::Run) -> Self {
-        Self::from_run(&Run::decode(record))
+        Self::from_run(Run::decode(record))
     }
 
-    fn of_run(whole: &Run, table: &VerdictTable, points: Vec<Self>) -> Self {
+    fn with_points(whole: &Run, table: &VerdictTable, points: Vec<Self>) -> Self {
         let objective = Objective::from_run(whole);
         let subjects: Vec<_> = whole
             .subjects
@@ -140,7 +154,8 @@ impl Conclusion {
             .map(|subject| SubjectConclusion::from_subject(whole, table, subject, objective.as_ref()))
             .collect();
 
-        let mut findings = findings::of_run(whole, table, &subjects);
+        let gates = GateVerdicts::from_run(whole, table);
+        let mut findings = findings::of_run(whole, table, &subjects, &gates);
         for (index, point) in points.iter().enumerate() {
             findings.extend(
                 point.findings.iter().map(|finding| Finding { point: Some(index), ..finding.clone() }),
@@ -158,7 +173,8 @@ impl Conclusion {
             .iter()
             .any(|finding| matches!(finding.kind, FindingKind::NotVerified | FindingKind::NoFaultInjected));
         let has_measured = has_measured(whole) || points.iter().any(|point| point.has_measured);
-        let ending = match Ending::from_verdicts(&whole.verdicts, whole.partial, unmet) {
+        let has_failed_gate = findings.iter().any(|finding| finding.kind == FindingKind::GateFailed);
+        let ending = match Ending::from_verdicts(&whole.verdicts, has_failed_gate, whole.partial, unmet) {
             // A CI would take a failed limit for a regression.
             Ending::GateFailed | Ending::ObjectiveNotMet | Ending::ObjectiveNotJudged if !has_measured => {
                 if whole.partial {
@@ -171,7 +187,16 @@ impl Conclusion {
             Ending::Done if is_unproven => Ending::NotVerified,
             ending => ending,
         };
-        Self { ending, findings, subjects, points, curve: Curves::from_run(whole), objective, has_measured }
+        Self {
+            ending,
+            findings,
+            subjects,
+            points,
+            curve: Curves::from_run(whole),
+            objective,
+            gates,
+            has_measured,
+        }
     }
 
     pub(crate) fn subject(&self, name: &str) -> Option<&SubjectConclusion> {
@@ -206,15 +231,16 @@ fn unmet_objective(whole: &Run, verdicts: &[Verdict], is_measured: bool) -> Opti
 }
 
 impl Ending {
-    pub(crate) fn from_verdicts(
+    fn from_verdicts(
         verdicts: &Verdicts,
+        has_failed_gate: bool,
         is_partial: bool,
         unmet_objective: Option<Self>,
     ) -> Self {
         let (delivery, consistency) = (verdicts.delivery, verdicts.consistency.as_deref());
         if delivery == Some(DeliveryVerdict::Violated) || consistency == Some("violated") {
             Self::PromiseBroken
-        } else if verdicts.gate.as_deref() == Some("failed") {
+        } else if has_failed_gate {
             Self::GateFailed
         } else if let Some(ending) = unmet_objective {
             ending

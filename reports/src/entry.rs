@@ -22,17 +22,17 @@ pub mod stored;
 mod sweep;
 pub mod terminal;
 
-/// Builds the answer. The run's statistics must be filled in.
+/// Builds the answer.
 pub fn answer(run: &record::Run) -> Answer {
     Answer::from_run(&concluded(run))
 }
 
-/// The results of a run that is under way. Its statistics must be filled in.
+/// The results of a run that is under way.
 pub fn so_far(run: &record::Run) -> Vec<so_far::Column> {
     so_far::columns(&concluded(run))
 }
 
-/// The changes of every subject that both runs have. Their statistics must be filled in.
+/// The changes of every subject that both runs have.
 pub fn since(baseline: &record::Run, new: &record::Run) -> Vec<SubjectChange> {
     changes_since(&concluded(baseline), &concluded(new))
 }
@@ -46,7 +46,7 @@ pub fn history_to_text(rows: &[Row]) -> String {
 ///
 /// Recomputes the warnings that follow from the trials, and keeps those that the runner has added.
 pub fn summarize(run: &mut record::Run) {
-    run.judge_with(conclusion::summarize);
+    run.revise(|_| {});
 }
 
 /// Every key metric that both runs measured for the same subject and phase.
@@ -55,15 +55,18 @@ pub(crate) fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<con
     concluded(first).compared_with(&concluded(second))
 }
 
-/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
-/// statistics must be filled in.
+/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other.
 pub fn undecided(run: &record::Run) -> Vec<Undecided> {
-    conclusion::undecided::undecided(&Run::decode(run))
+    let mut run = Run::decode(run);
+    let table = conclusion::summarize(&mut run);
+    conclusion::undecided::undecided(&run, &table)
 }
 
 /// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &record::Run) -> Vec<Undecided> {
-    conclusion::undecided::imprecise(&Run::decode(run))
+    let mut run = Run::decode(run);
+    let table = conclusion::summarize(&mut run);
+    conclusion::undecided::imprecise(&run, &table)
 }
 
 /// The stored form goes no further than this folder.

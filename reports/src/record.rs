@@ -12,7 +12,7 @@ pub(crate) mod folder;
 mod gate;
 
 pub use environment::{ContainerEngine, Environment};
-pub use gate::{AgainstBaseline, GateResult};
+pub use gate::{AgainstBaseline, AskedGate, BaselineFigure, GateResult};
 pub use queuebench_model::{
     Backlog, Capacity, CapacityLimit, CapacitySearch, Delivery, DeliveryVerdict, Durability, Failover,
     Interval, Latency, LoadVerdict, Model, Outcome, PhaseSummary, Probe, ProbeKind, Promise, Provisioner,
@@ -62,6 +62,9 @@ pub struct Run {
     /// The result of the capacity search, if the run was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<CapacitySearch>,
+    /// The gates that the user gave. A record before 0.2.0 has only their results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub asked: Vec<AskedGate>,
     /// The gate results, if gates were given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<GateResult>,
@@ -159,4 +162,7 @@ pub struct Calibration {
     /// Closed model, messages per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_per_s: Option<f64>,
+    /// The share of the cores that other processes used meanwhile. No server had any load of ours then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_share: Option<f64>,
 }

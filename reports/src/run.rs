@@ -6,7 +6,7 @@
 use queuebench_model::{CapacitySearch, Model, PacingFacts, Phase, Subject, Trial};
 
 use crate::{
-    record::{Calibration, Comparison, Environment, GateResult, Verdicts},
+    record::{AskedGate, Calibration, Comparison, Environment, Verdicts},
     text::distinct,
 };
 
@@ -53,7 +53,7 @@ pub struct Run {
     pub skipped: Vec<Skipped>,
     pub warnings: Vec<Warning>,
     pub capacity: Option<CapacitySearch>,
-    pub gates: Vec<GateResult>,
+    pub asked: Vec<AskedGate>,
     pub calibration: Option<Calibration>,
     pub verdicts: Verdicts,
 }

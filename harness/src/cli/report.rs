@@ -7,10 +7,10 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use indexmap::IndexSet;
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::Conclusion;
+use queuebench_reports::conclusion::{Conclusion, summarize};
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
-use queuebench_reports::gate::{Explained, Gate};
+use queuebench_reports::gate::Gate;
 use queuebench_reports::render::{self, RenderError};
 use queuebench_reports::run::{Run, WarningCode};
 use queuebench_reports::sweep::Sweep;
@@ -190,6 +190,9 @@ fn write(path: &Path, text: &str) -> anyhow::Result<()> {
 
 fn exported(folder: &RunFolder, format: Format, baseline: Option<&record::Run>) -> anyhow::Result<String> {
     let run = folder.record()?;
+    if let Some(stage) = export::stage_to_export(folder, &run, format)? {
+        return exported(&stage, format, baseline);
+    }
     let histograms = folder.histograms()?;
     Ok(match (format, baseline) {
         (Format::Html, _) => render::html_with_baseline(folder, &run, &histograms, baseline)?,
@@ -241,11 +244,18 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
         say(&format!("warning: the gate {warning}"));
     }
     let mut run = folder.record()?;
-    let results = gates.judge(&mut run).map_err(|e| Usage::new(e.to_string()))?;
-    let decoded = Run::decode(&run);
-    for line in Explained::all(&decoded).iter().filter(|line| results.iter().any(|result| line.is_of(result)))
-    {
-        say(&line.to_string());
+    run.revise(|run| gates.ask(run)).map_err(|error| Usage::new(error.to_string()))?;
+    let mut decoded = Run::decode(&run);
+    let table = summarize(&mut decoded);
+    let conclusion = Conclusion::from_table(&decoded, &table);
+    let mut failed = IndexSet::new();
+    for verdict in &conclusion.gates.all {
+        if gates.gates.iter().any(|gate| gate.to_string() == verdict.result.gate) {
+            say(&verdict.to_string());
+            if !verdict.result.holds {
+                failed.insert(&verdict.result.gate);
+            }
+        }
     }
     if let Some(baseline) = &gates.baseline
         && let Some(difference) = decoded.pacing_difference(&Run::decode(baseline))
@@ -253,8 +263,6 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
         say(&difference);
     }
     folder.write_concluded_record(&run)?;
-    let failed: IndexSet<_> =
-        results.iter().filter(|result| !result.holds).map(|result| &result.gate).collect();
     if !failed.is_empty() {
         let flags: String = failed.iter().map(|gate| format!(" --forget-gate {}", quoted(gate))).collect();
         let path = quoted(&folder.path().display().to_string());
@@ -270,35 +278,38 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
     }
     Ok(match failed.is_empty() {
         true => Exit::Done,
-        false if Conclusion::from_run(&decoded).has_measured => Exit::Gate,
+        false if conclusion.has_measured => Exit::Gate,
         false => Exit::Failed,
     })
 }
 
-/// Removes the results of these gates from a run's record, and gives it the verdict of the others.
+/// Removes these gates from a run's record, which then has the verdict of the others.
 fn forget(gates: &[String], folder: &RunFolder) -> anyhow::Result<()> {
     if gates.is_empty() {
         return Ok(());
     }
     let mut run = folder.record()?;
-    let stored: IndexSet<String> = run.gates.iter().map(|result| result.gate.clone()).collect();
-    let had_baseline = stored.iter().any(|gate| needs_baseline(gate));
+    run.revise(|run| remove_gates(gates, run))?;
+    folder.write_concluded_record(&run)?;
+    Ok(())
+}
+
+fn remove_gates(gates: &[String], run: &mut Run) -> Result<(), Usage> {
+    let stored = Vec::from_iter(run.asked.iter().map(|asked| asked.gate.clone()));
     for gate in gates.iter().map(|gate| gate.trim()) {
-        if !stored.contains(gate) {
+        if !stored.iter().any(|known| known == gate) {
             let known: Vec<_> = stored.iter().map(|gate| quoted(gate)).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(Usage::new(format!(
                 "--forget-gate: the run has no gate {}; it has {known}",
                 quoted(gate)
-            ))
-            .into());
+            )));
         }
-        run.gates.retain(|result| result.gate != gate);
+        run.asked.retain(|asked| asked.gate != gate);
     }
-    if had_baseline && !run.gates.iter().any(|result| needs_baseline(&result.gate)) {
-        run.warnings.retain(|warning| warning.code != WarningCode::PacedOtherwise.as_str());
+    let had_baseline = stored.iter().any(|gate| needs_baseline(gate));
+    if had_baseline && !run.asked.iter().any(|asked| needs_baseline(&asked.gate)) {
+        run.warnings.retain(|warning| !warning.is(WarningCode::PacedOtherwise));
     }
-    run.judge_with(queuebench_reports::conclusion::follow_gates);
-    folder.write_concluded_record(&run)?;
     Ok(())
 }

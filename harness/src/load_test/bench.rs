@@ -195,8 +195,9 @@ impl Bench {
     }
 
     fn figures(&self, run: &Run) -> Option<MainFigures> {
-        let run = queuebench_reports::run::Run::decode(run);
-        Some(MainFigures::from_subject(&run, run.subject(&self.subject)?))
+        let mut run = queuebench_reports::run::Run::decode(run);
+        let table = queuebench_reports::conclusion::summarize(&mut run);
+        Some(MainFigures::from_subject(&run, &table, run.subject(&self.subject)?))
     }
 
     fn line(&self, figures: Option<MainFigures>) -> String {

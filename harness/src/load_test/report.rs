@@ -8,7 +8,6 @@ use queuebench_harness::handler::{Handled, Handler};
 use queuebench_reports::conclusion::Conclusion;
 use queuebench_reports::finding::{Finding, FindingKind};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
-use queuebench_reports::gate::broken_in_trials;
 use queuebench_reports::record::Run;
 use queuebench_reports::run::WarningCode;
 use queuebench_reports::sweep::Sweep;
@@ -200,7 +199,7 @@ fn hidden_by_passing(run: &Run) -> Vec<String> {
     let mut doubts = Vec::new();
     // A search offers too much on purpose.
     if run.capacity.is_none() {
-        for subject in Conclusion::from_run(&queuebench_reports::run::Run::decode(run)).subjects {
+        for subject in Conclusion::from_run(queuebench_reports::run::Run::decode(run)).subjects {
             for (phase, carried) in subject.phases_behind() {
                 doubts.push(format!(
                     "{} did not keep up in {phase}: it finished {:.0} a second, and its backlog reached {}.",
@@ -209,6 +208,5 @@ fn hidden_by_passing(run: &Run) -> Vec<String> {
             }
         }
     }
-    doubts.extend(broken_in_trials(run).iter().map(ToString::to_string));
     doubts
 }

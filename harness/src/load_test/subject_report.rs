@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use queuebench_model::{Delivery, Subject, Verdict};
-use queuebench_reports::conclusion::{Conclusion, SubjectConclusion};
+use queuebench_reports::conclusion::{Conclusion, SubjectConclusion, VerdictTable, summarize};
 use queuebench_reports::main_figures::MainFigures;
 use queuebench_reports::record;
 use queuebench_reports::run::Run;
@@ -111,18 +111,25 @@ impl SubjectReport {
     }
 
     pub(super) fn all_in_record(record: &record::Run, point: &[String]) -> Vec<Self> {
-        let run = &Run::decode(record);
-        let concluded = Conclusion::from_run(run).subjects;
+        let mut run = Run::decode(record);
+        let table = summarize(&mut run);
+        let concluded = Conclusion::from_table(&run, &table).subjects;
         run.subjects
             .iter()
             .zip(concluded)
-            .map(|(subject, concluded)| Self::in_run(run, subject, concluded, point))
+            .map(|(subject, concluded)| Self::in_run(&run, &table, subject, concluded, point))
             .collect()
     }
 
-    fn in_run(run: &Run, subject: &Subject, concluded: SubjectConclusion, point: &[String]) -> Self {
+    fn in_run(
+        run: &Run,
+        table: &VerdictTable,
+        subject: &Subject,
+        concluded: SubjectConclusion,
+        point: &[String],
+    ) -> Self {
         let SubjectConclusion { name, counts, verdict, highest_per_s, errors, .. } = concluded;
-        let figures = MainFigures::from_subject(run, subject);
+        let figures = MainFigures::from_subject(run, table, subject);
         let [p50, p95, p99] = latencies(&figures);
         let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
         let consumers: Vec<_> = phases.filter_map(|phase| phase.consumers.as_ref()).collect();
@@ -157,14 +164,18 @@ impl SubjectReport {
             dead_letters: consumers.iter().map(|figures| figures.dead_lettered).sum(),
             consumer_restarts: subject.trials.iter().map(|trial| trial.consumer_restarts).sum(),
             errors,
-            phases: subject.summary.keys().map(|phase| PhaseReport::in_run(run, subject, phase)).collect(),
+            phases: subject
+                .summary
+                .keys()
+                .map(|phase| PhaseReport::in_run(run, table, subject, phase))
+                .collect(),
         }
     }
 }
 
 impl PhaseReport {
-    fn in_run(run: &Run, subject: &Subject, phase: &str) -> Self {
-        let figures = MainFigures::of_phase(run, subject, phase);
+    fn in_run(run: &Run, table: &VerdictTable, subject: &Subject, phase: &str) -> Self {
+        let figures = MainFigures::of_phase(run, table, subject, phase);
         let [p50, p95, p99] = latencies(&figures);
         Self { name: phase.to_owned(), p50, p95, p99, throughput_per_s: figures.throughput_per_s }
     }

@@ -35,7 +35,7 @@ mod report;
 pub(crate) mod schedule;
 
 pub(crate) use any_testbed::AnyTestbed;
-use journal::{Journal, summarized};
+use journal::Journal;
 pub(crate) use report::RunReport;
 use schedule::{Decision, Extent, Purpose, Schedule, Step, TrialOrder};
 
@@ -407,7 +407,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     fn show_results(&mut self, journal: &Journal) {
         let began = self.testbed.now();
         if self.next_table_update.is_some_and(|due| due <= began) {
-            self.testbed.ui().show_results(so_far(&summarized(&journal.record).into()));
+            self.testbed.ui().show_results(so_far(&journal.record.encode()));
             // Pause in proportion to the time that this took, so that updates stay a small share of the run.
             self.next_table_update = Some(began + (self.testbed.now() - began) * TABLE_PAUSE_FACTOR);
         }

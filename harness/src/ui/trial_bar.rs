@@ -240,6 +240,7 @@ impl TrialBar {
                     Some(watched) if watched.hides_work => "until handed out ",
                     _ if trial.service.is_some() && trial.lacks_messages() => "so far ",
                     Some(_) => "at most ",
+                    None if p.errors + p.unknown > 0 => "without the failed requests ",
                     None => "",
                 };
                 format!("{} {metric} p95 {bound}{} at {}/s", p.name, latency(of.p95), count(p.achieved_per_s))

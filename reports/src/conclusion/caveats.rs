@@ -13,7 +13,7 @@ use super::warnings::{bottleneck::what_to_raise, not_watched};
 use crate::{
     conclusion::{
         Concluded, Range, SubjectConclusion, VerdictTable,
-        statistics::{Rule, is_busy},
+        statistics::{Rule, describe_unmetered_work, is_busy},
     },
     run::{Run, Warning, WarningCode},
     text::and,
@@ -170,7 +170,7 @@ impl<'r> Question<'r> {
             figures.extend(run.measured_phases().into_iter().map(|phase| (condition.metric(), phase)));
         }
         let ranked = figures.len();
-        for gate in &run.gates {
+        for gate in concluded.gates().iter().map(|verdict| &verdict.result) {
             figures
                 .extend(Metric::all().find(|it| it.key() == gate.metric).map(|it| (it, gate.phase.clone())));
         }
@@ -220,6 +220,7 @@ impl<'r> Question<'r> {
             {
                 return None;
             }
+            WarningCode::MachineBusy if describe_unmetered_work(run).is_some() => QUIET,
             WarningCode::MachineBusy if self.phases().any(|phase| is_busy(run, phase)) => {
                 return Some(format!(
                     "Too few trials ran undisturbed, so the figures include disturbed ones. {QUIET}"
@@ -278,7 +279,8 @@ impl<'r> Question<'r> {
 
     fn has_gate_within_clock_doubt(&self, subject: &Subject) -> bool {
         let is_unjudged = |gate: &&crate::record::GateResult| gate.value.is_none() && gate.limit.is_some();
-        self.run.gates.iter().filter(|gate| gate.subject == subject.name).filter(is_unjudged).any(|gate| {
+        let results = self.concluded.gates().iter().map(|verdict| &verdict.result);
+        results.filter(|gate| gate.subject == subject.name).filter(is_unjudged).any(|gate| {
             let row = self.table.row(subject, &gate.phase);
             // Otherwise the figure itself is missing, or is a lower bound.
             let is_only_doubt = |metric| {
@@ -331,7 +333,8 @@ impl<'r> Question<'r> {
     fn falls_short(&self, subject: &Subject) -> bool {
         let verdict = self.concluded.conclusion().subject(&subject.name).and_then(|it| it.verdict);
         let misses = verdict.is_some_and(|verdict| verdict != Verdict::Met);
-        let fails = self.run.gates.iter().any(|gate| gate.subject == subject.name && !gate.holds);
+        let mut results = self.concluded.gates().iter().map(|verdict| &verdict.result);
+        let fails = results.any(|gate| gate.subject == subject.name && !gate.holds);
         misses || fails || self.run.capacity.is_some()
     }
 
@@ -340,7 +343,7 @@ impl<'r> Question<'r> {
         let is_met = |subject: &SubjectConclusion| subject.verdict == Some(Verdict::Met);
         self.concluded.conclusion().subjects.iter().all(is_met)
             && self.concluded.objective().is_some()
-            && self.concluded.explained_gates().iter().all(|gate| gate.outcome == super::limit::LimitOutcome::Passed && gate.result.baseline.is_none())
+            && self.concluded.gates().iter().all(|gate| gate.outcome == super::LimitOutcome::Passed && gate.result.baseline.is_none())
             // A search for headroom may find more on a quiet machine.
             && self.run.subjects.iter().all(|subject| subject.headroom.is_none())
     }

@@ -70,6 +70,18 @@ impl Difference {
         Self::new(pair, phase, metric, Pairing::InRounds(run.rule))
     }
 
+    /// The subject whose figure has failed, so that the two have no ratio. `None` in a first look, which compares nothing.
+    pub(crate) fn failed_side<'s>(
+        pair: [&'s Subject; 2],
+        phase: &str,
+        metric: Metric,
+    ) -> Option<&'s Subject> {
+        if pair.iter().any(|subject| subject.trials.len() < TRIALS_MIN) {
+            return None;
+        }
+        pair.into_iter().rfind(|subject| subject.has_failed(phase, metric))
+    }
+
     /// Rounds of two runs share no disturbances, so they are not paired.
     pub(crate) fn across_runs(pair: [&Subject; 2], phase: &str, metric: Metric) -> Option<Self> {
         Self::new(pair, phase, metric, Pairing::AcrossRuns)

@@ -38,7 +38,7 @@ pub(super) fn of_all(run: &Run, table: &VerdictTable) -> Vec<Comparison> {
     for phase in run.measured_phases() {
         for &metric in &metrics {
             let figures = Vec::from_iter(
-                run.subjects.iter().map(|subject| (subject, table.figure(subject, &phase, metric))),
+                run.subjects.iter().map(|subject| (subject, table.figure(run, subject, &phase, metric))),
             );
             for (index, (a, of_a)) in figures.iter().enumerate() {
                 for (b, of_b) in figures[index + 1..].iter().filter(|(b, _)| are_comparable(a, b, metric)) {

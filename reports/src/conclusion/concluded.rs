@@ -10,15 +10,16 @@ use super::{
     Conclusion, Curves, Finding, FindingKind, Group, PhaseMetric, Replay, RunComparison, SubjectConclusion,
     VerdictTable,
     finding::Breach,
-    gate::canonical_load,
+    gate::{GateVerdict, canonical_load},
     groups,
-    objective::{Judgement, Objective},
+    objective::{Objective, ObjectiveResult},
     ranking::leaders::{Lead, leads},
     run_comparison,
     statistics::{self, Rule, Scaling, Trends, bootstrap::seed_of},
+    summarize,
 };
 use crate::{
-    record::{Calibration, Comparison, Environment, GateResult, Verdicts},
+    record::{Calibration, Comparison, Environment, Verdicts},
     run::{Counted, PlannedPhase, Profile, Run, Skipped, SubjectKind, Warning, WarningCode},
 };
 
@@ -48,7 +49,6 @@ pub(crate) struct Concluded {
     pub(crate) skipped: Vec<Skipped>,
     pub(crate) warnings: Vec<Warning>,
     pub(crate) capacity: Option<CapacitySearch>,
-    pub(crate) gates: Vec<GateResult>,
     pub(crate) calibration: Option<Calibration>,
     pub(crate) verdicts: Verdicts,
     pub(crate) subjects: Vec<Subject>,
@@ -65,7 +65,6 @@ pub(crate) struct Concluded {
 }
 
 impl Concluded {
-    /// The run's statistics must be filled in.
     pub(crate) fn from_run(run: Run) -> Self {
         Self::with_points(run, Vec::new())
     }
@@ -75,9 +74,9 @@ impl Concluded {
         Self::from_run(Run::decode(record))
     }
 
-    pub(super) fn with_points(run: Run, points: Vec<Conclusion>) -> Self {
+    pub(super) fn with_points(mut run: Run, points: Vec<Conclusion>) -> Self {
+        let table = Arc::new(summarize(&mut run));
         let run = Arc::new(run);
-        let table = Arc::new(VerdictTable::from_run(&run));
         Self {
             id: run.id.clone(),
             name: run.name.clone(),
@@ -93,7 +92,6 @@ impl Concluded {
             skipped: run.skipped.clone(),
             warnings: run.warnings.clone(),
             capacity: run.capacity.clone(),
-            gates: run.gates.clone(),
             calibration: run.calibration,
             verdicts: run.verdicts.clone(),
             subjects: (0..run.subjects.len()).map(|index| Subject::in_run(&run, &table, index)).collect(),
@@ -102,7 +100,7 @@ impl Concluded {
             pacing: run.pacing(),
             rule: Rule::for_run(&run),
             replay: Replay::from_run(&run, &table),
-            conclusion: Conclusion::of_run(&run, &table, points),
+            conclusion: Conclusion::with_points(&run, &table, points),
             run,
             table,
         }
@@ -112,8 +110,8 @@ impl Concluded {
         &self.conclusion
     }
 
-    pub(crate) fn explained_gates(&self) -> Vec<super::gate::Explained> {
-        super::gate::Explained::with_table(&self.run, &self.table)
+    pub(crate) fn gates(&self) -> &[GateVerdict] {
+        &self.conclusion.gates.all
     }
 
     pub(crate) fn objective(&self) -> Option<&Objective> {
@@ -192,7 +190,7 @@ impl Concluded {
     }
 
     /// How each subject did by the objective, those that meet it first.
-    pub(crate) fn judgements(&self) -> Vec<(&Subject, &Judgement)> {
+    pub(crate) fn judgements(&self) -> Vec<(&Subject, &ObjectiveResult)> {
         let judged =
             self.each().filter_map(|(subject, concluded)| Some((subject, concluded.judgement.as_ref()?)));
         let mut all: Vec<_> = judged.collect();

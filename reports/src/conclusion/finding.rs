@@ -197,7 +197,7 @@ pub(crate) enum Detail {
     EndedWorker,
     /// A gate or the objective allows the failed calls, or a gate has failed for them.
     ErrorLimit,
-    Gate(Box<super::gate::Explained>),
+    Gate(Box<super::gate::GateVerdict>),
     /// `end_to_end` says whether rate and latency are the consumers'.
     Drift {
         drift: Drift,

@@ -4,9 +4,10 @@ use queuebench_model::{Fault, Holding, Metric, Stage, Subject, Trial, Verdict, V
 
 use super::{
     faults::{self, FaultResult},
+    figures::grants::are_failed_calls_limited,
     finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount, WitnessPart},
-    gate::Explained,
-    limit::{LimitOutcome, grants::are_failed_calls_limited},
+    gate::GateVerdicts,
+    limit::LimitOutcome,
     ranking::leaders::Lead,
     upgrade::{self, UpgradeResult},
 };
@@ -21,10 +22,15 @@ use crate::{
 mod speed;
 
 /// In no order. `subjects` are the conclusions about the subjects of the run.
-pub(super) fn of_run(run: &Run, table: &VerdictTable, subjects: &[SubjectConclusion]) -> Vec<Finding> {
+pub(super) fn of_run(
+    run: &Run,
+    table: &VerdictTable,
+    subjects: &[SubjectConclusion],
+    gates: &GateVerdicts,
+) -> Vec<Finding> {
     let mut all = Vec::new();
     for (subject, concluded) in run.subjects.iter().zip(subjects) {
-        let finder = Finder { run, subject, concluded };
+        let finder = Finder { run, subject, concluded, gates };
         all.extend(finder.broken_promise());
         all.extend(finder.refused_upgrade());
         all.extend(finder.not_verified());
@@ -50,7 +56,7 @@ pub(super) fn of_run(run: &Run, table: &VerdictTable, subjects: &[SubjectConclus
         cause: Some(cause.clone()),
         ..Finding::new(FindingKind::UnreadableValue, run, None)
     }));
-    all.extend(gates(run, table));
+    all.extend(of_gates(run, gates));
     all.extend(speed::fell_behind(run, table));
     all.extend(speed::lapses_in_holds(run, table));
     all.extend(speed::drifts(run));
@@ -63,6 +69,7 @@ struct Finder<'r> {
     run: &'r Run,
     subject: &'r Subject,
     concluded: &'r SubjectConclusion,
+    gates: &'r GateVerdicts,
 }
 
 impl Finder<'_> {
@@ -320,7 +327,7 @@ impl Finder<'_> {
             if stage.overload { 0 } else { stage.counts.rejected + stage.counts.unknown }
         };
         let mut finding = self.counting(FindingKind::CallsFailed, failed, |counts| counts.attempted)?;
-        if are_failed_calls_limited(self.run, self.subject) {
+        if are_failed_calls_limited(self.run, self.subject, self.gates) {
             finding.detail = Detail::ErrorLimit;
         }
         Some(finding)
@@ -362,11 +369,9 @@ fn no_fault_injected(run: &Run) -> Option<Finding> {
     measured.all(was_spared).then(|| Finding::new(FindingKind::NoFaultInjected, run, None))
 }
 
-fn gates(run: &Run, table: &VerdictTable) -> Vec<Finding> {
+fn of_gates(run: &Run, gates: &GateVerdicts) -> Vec<Finding> {
     let mut all = Vec::new();
-    for line in
-        Explained::with_table(run, table).into_iter().filter(|line| line.outcome != LimitOutcome::Passed)
-    {
+    for line in gates.all.iter().filter(|line| line.outcome != LimitOutcome::Passed) {
         let result = &line.result;
         let kind = if result.holds { FindingKind::GateUndecided } else { FindingKind::GateFailed };
         let finding = Finding {
@@ -376,11 +381,9 @@ fn gates(run: &Run, table: &VerdictTable) -> Vec<Finding> {
             not_measured: line.not_measured,
             ..Finding::new(kind, run, run.subject(&result.subject))
         };
-        all.push(Finding { detail: Detail::Gate(Box::new(line)), ..finding });
+        all.push(Finding { detail: Detail::Gate(Box::new(line.clone())), ..finding });
     }
-    // A gate that fits neither the run nor its baseline fails without a result. A sweep has its results in its points.
-    let has_failed = run.verdicts.gate.as_deref() == Some("failed") && !run.subjects.is_empty();
-    if has_failed && run.gates.iter().all(|result| result.holds) {
+    if !gates.unfit.is_empty() {
         all.push(Finding::new(FindingKind::GateFailed, run, None));
     }
     all

@@ -1,5 +1,8 @@
 //! Compares a run with a baseline by what a user gets: each subject's p95 in an open phase, its throughput in a closed one,
 //! and its time to recover or to drain.
+//!
+//! It judges no difference itself. A figure is worse if [`Figure::compare`](super::table::Figure::compare) proves that, or if
+//! it has failed a gate against this baseline.
 
 use queuebench_model::{Interval, KeptUp, Metric, Model};
 
@@ -65,6 +68,8 @@ pub(crate) struct Value {
 pub(crate) enum Outcome {
     /// The subject falls behind, and did not in the baseline.
     FallsBehind,
+    /// The percentile reaches the failed messages.
+    Failed,
     /// Only the baseline has the figure.
     Missing,
     Worse,
@@ -146,7 +151,7 @@ impl<'r> RunChanges<'r> {
             unmatched_phases: [only_in(baseline, run), only_in(run, baseline)],
             differences: differences_between(&run.run, &baseline.run),
             other_pacing: if is_warned { None } else { run.run.pacing_difference(&baseline.run) },
-            gates_of_other_baseline: of_other_baseline(&run.run, &baseline.run),
+            gates_of_other_baseline: of_other_baseline(&run.run, baseline),
         }
     }
 }
@@ -237,7 +242,7 @@ impl<'r> SubjectChanges<'r> {
     /// The figures that speak for the subject: one for each way in which it did badly, or else its gravest.
     pub(crate) fn leads(&self) -> Vec<&MainChange> {
         let behind = self.gravest(Outcome::is_behind);
-        let missing = self.gravest(|outcome| outcome == Outcome::Missing);
+        let missing = self.gravest(|outcome| matches!(outcome, Outcome::Failed | Outcome::Missing));
         let worse = self.gravest(|outcome| matches!(outcome, Outcome::Worse | Outcome::SeemsWorse));
         let mut leads: Vec<_> = [behind, missing, worse].into_iter().flatten().collect();
         if leads.is_empty() {
@@ -270,6 +275,7 @@ impl MainChange {
     ) -> Option<Self> {
         let values = sides.map(|side| Value::in_phase(side?, phase, metric));
         let is_behind = sides.map(|side| side.is_some_and(|side| side.row(phase).grows_with_load(metric)));
+        let has_failed = sides.map(|side| side.is_some_and(|side| side.has_failed(phase, metric)));
         let is_limited = sides.iter().flatten().any(|side| side.row(phase).doubt.is_limited);
         let comparison = match sides {
             [Some(before), Some(after)] => compare_across(runs[0].seed, before, after, phase, metric),
@@ -278,7 +284,9 @@ impl MainChange {
         let outcome = match (values, is_behind, &comparison) {
             (_, [false, true], _) => Outcome::FallsBehind,
             (_, [true, true], _) => Outcome::StillBehind,
+            _ if has_failed[1] => Outcome::Failed,
             ([None, None], ..) => return None,
+            _ if has_failed[0] => Outcome::OnlyABound,
             ([Some(_), None], ..) => Outcome::Missing,
             ([None, Some(_)], ..) => Outcome::New,
             (_, [true, false], _) if sides[1].is_some_and(|after| kept_up(after, phase, metric)) => {
@@ -286,6 +294,11 @@ impl MainChange {
             }
             (_, [true, false], _) => Outcome::OnlyABound,
             (.., Some(found)) => match Outcome::from_verdict(found.verdict, found.ci95) {
+                Outcome::NotDecided | Outcome::TooFewTrials
+                    if has_failed_gate(runs, sides, phase, metric) =>
+                {
+                    Outcome::Worse
+                }
                 Outcome::OnlyABound if seems_worse(sides, phase, metric) => Outcome::SeemsWorse,
                 Outcome::Alike | Outcome::NotDecided | Outcome::OnlyABound if is_limited => {
                     Outcome::HarnessLimited
@@ -325,6 +338,20 @@ impl MainChange {
     pub(crate) fn distance(&self) -> f64 {
         self.ratio.map_or(0.0, |ratio| ratio.ln().abs())
     }
+}
+
+/// Whether the later figure has failed a gate that asks for no more than this baseline's figure.
+fn has_failed_gate(runs: [&Concluded; 2], sides: [Option<&Subject>; 2], phase: &str, metric: Metric) -> bool {
+    let [baseline, run] = runs;
+    let Some(subject) = sides[1] else { return false };
+    run.gates().iter().any(|gate| {
+        let result = &gate.result;
+        result.subject == subject.name
+            && result.phase == phase
+            && result.metric == metric.key()
+            && gate.shows_regression()
+            && !of_other_baseline(&run.run, baseline).contains(&result.gate.as_str())
+    })
 }
 
 /// Whether the later figure would lose, had the harness not been its limit.

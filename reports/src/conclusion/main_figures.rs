@@ -20,22 +20,21 @@ pub struct MainFigures {
 }
 
 impl MainFigures {
-    pub fn from_subject(run: &Run, subject: &Subject) -> Self {
-        let table = VerdictTable::from_run(run);
+    pub fn from_subject(run: &Run, table: &VerdictTable, subject: &Subject) -> Self {
         let of_latency =
             Objective::from_run(run).map(|objective| objective.phase).or(table.leading.latency_phase());
         let of_throughput = table.leading.throughput_phase.clone().or(of_latency.clone());
         Self::in_phases(
             run,
-            &table,
+            table,
             &subject.name,
             &of_latency.unwrap_or_default(),
             &of_throughput.unwrap_or_default(),
         )
     }
 
-    pub fn of_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
-        Self::in_phases(run, &VerdictTable::from_run(run), &subject.name, phase, phase)
+    pub fn of_phase(run: &Run, table: &VerdictTable, subject: &Subject, phase: &str) -> Self {
+        Self::in_phases(run, table, &subject.name, phase, phase)
     }
 
     fn in_phases(

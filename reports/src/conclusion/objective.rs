@@ -5,8 +5,9 @@ use queuebench_model::{Interval, Metric, StoredObjective, Subject, Verdict};
 use crate::{
     conclusion::{
         VerdictTable,
+        figures::Reading,
         gate::{Slo, left_out},
-        limit::{Judge, Reading},
+        limit::{Judge, LimitOutcome},
         summarize,
     },
     run::Run,
@@ -16,7 +17,7 @@ use crate::{
 pub(super) mod hold;
 mod judge;
 
-use judge::Ruled;
+use judge::Check;
 
 /// The folder, within the run's, of the search for headroom.
 pub const HEADROOM_FOLDER: &str = "headroom";
@@ -35,7 +36,7 @@ pub struct Objective {
 
 /// A verdict with its causes.
 #[derive(Debug)]
-pub struct Assessment {
+pub struct ObjectiveVerdict {
     pub verdict: Verdict,
     /// Why the objective is not met.
     pub reasons: Vec<String>,
@@ -55,7 +56,7 @@ pub struct Miss {
 
 /// How one subject did.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Judgement {
+pub(crate) struct ObjectiveResult {
     pub(crate) verdict: Verdict,
     /// Why the objective is not met.
     pub(crate) reasons: Vec<String>,
@@ -66,8 +67,10 @@ pub(crate) struct Judgement {
     pub(crate) trials: [usize; 2],
     /// For each condition, its figure in the phase in which that is worst.
     pub(crate) worst: Vec<Option<Worst>>,
-    /// Says how many failed messages a condition does not hold against it.
+    /// Says which failed messages or trials a condition does not hold against it.
     pub(crate) left_out: Option<String>,
+    /// Whether a trial was set aside, and another in its place may decide the objective.
+    pub(crate) wants_repeat: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -75,30 +78,40 @@ pub(crate) struct Worst {
     pub(crate) phase: String,
     /// The median of the trials, as they measured it.
     pub(crate) measured: Option<Interval>,
-    /// The figure that the limit judged, if that is another one: a single trial's, or one that counts failed messages.
+    /// The figure of the trial or part that did not meet the limit, if that is another one.
     pub(crate) judged: Option<Reading>,
 }
 
 impl Worst {
-    fn among_rulings(subject: &Subject, rulings: &[Ruled<'_>], condition: &Slo) -> Option<Self> {
+    fn among_checks(subject: &Subject, checks: &[Check<'_>], condition: &Slo) -> Option<Self> {
         let own =
-            rulings.iter().filter(|ruled| ruled.condition == condition && ruled.ruling.reading.is_known());
-        let Ruled { phase, metric, ruling, .. } =
-            own.max_by(|a, b| a.ruling.reading.range[0].total_cmp(&b.ruling.reading.range[0]))?;
+            checks.iter().filter(|check| check.condition == condition && check.verdict.reading.is_known());
+        let Check { phase, metric, verdict, .. } =
+            own.max_by(|a, b| a.verdict.reading.range[0].total_cmp(&b.verdict.reading.range[0]))?;
         let measured = subject.figure(phase, *metric);
-        let reading = &ruling.reading;
-        let is_other =
-            reading.range[0].is_infinite() || reading.value != measured.map(|figure| figure.median);
+        let reading = &verdict.reading;
+        let is_other = verdict.outcome != LimitOutcome::Passed
+            && (reading.has_failed() || reading.value != measured.map(|figure| figure.median));
         Some(Self { phase: (*phase).clone(), measured, judged: is_other.then(|| reading.clone()) })
     }
 }
 
+fn what_is_left_out(run: &Run, subject: &Subject, checks: &[Check<'_>]) -> Option<String> {
+    let with_failures = checks.iter().max_by_key(|check| check.verdict.reading.left_out)?;
+    let unit = Some(with_failures.metric.unit());
+    let (check, note) = match left_out(run, unit, with_failures.verdict.reading.left_out) {
+        Some(note) => (with_failures, note),
+        None => checks.iter().find_map(|check| Some((check, check.verdict.set_aside.clone()?)))?,
+    };
+    Some(format!("`{}` judges {}, {note}", check.condition.words(), subject.name))
+}
+
 /// The trials in which all conditions held, and all that count.
-fn trials_held(judge: &Judge<'_>, rulings: &[Ruled<'_>], phase: &str) -> [usize; 2] {
+fn trials_held(judge: &Judge<'_>, checks: &[Check<'_>], phase: &str) -> [usize; 2] {
     let mut rounds =
         Vec::from_iter(judge.rounds(phase, Metric::Throughput).into_iter().map(|(round, _)| round));
     let all = rounds.len();
-    for Ruled { condition, phase, metric, .. } in rulings {
+    for Check { condition, phase, metric, .. } in checks {
         for (round, reading) in judge.rounds(phase, *metric) {
             if !condition.operator().must_hold(reading.range, condition.limit()) {
                 rounds.retain(|other| *other != round);
@@ -124,50 +137,42 @@ impl Objective {
         subject.objective = Some(StoredObjective { conditions, phase, rate_per_s, worker_limit_per_s });
     }
 
-    /// The run's statistics must be filled in.
-    pub(super) fn judge(&self, run: &Run, table: &VerdictTable, subject: &Subject) -> Judgement {
+    pub(super) fn judge(&self, run: &Run, table: &VerdictTable, subject: &Subject) -> ObjectiveResult {
         let phases = self.phases(run);
-        let Assessment { verdict, reasons, miss } = self.verdict(run, table, subject, &phases);
+        let ObjectiveVerdict { verdict, reasons, miss } = self.verdict(run, table, subject, &phases);
         let highest_per_s = subject
             .headroom
             .and_then(|(highest, _)| highest)
             .filter(|highest| verdict == Verdict::Met && *highest >= self.rate_per_s);
         let judge = self.judge_of(run, table, subject);
-        let rulings = self.rulings(&judge, &phases);
-        Judgement {
+        let checks = self.checks(run, subject, &judge, &phases);
+        ObjectiveResult {
             verdict,
             reasons,
             miss,
             highest_per_s,
-            trials: trials_held(&judge, &rulings, &self.phase),
-            left_out: rulings.iter().max_by_key(|ruled| ruled.ruling.reading.left_out).and_then(|ruled| {
-                let note = left_out(run, Some(ruled.metric.unit()), ruled.ruling.reading.left_out)?;
-                Some(format!("`{}` judges {}, {note}", ruled.condition.words(), subject.name))
-            }),
+            trials: trials_held(&judge, &checks, &self.phase),
+            left_out: what_is_left_out(run, subject, &checks),
+            wants_repeat: verdict == Verdict::NotJudged
+                && checks.iter().any(|check| check.verdict.wants_repeat),
             worst: self
                 .conditions
                 .iter()
-                .map(|condition| Worst::among_rulings(subject, &rulings, condition))
+                .map(|condition| Worst::among_checks(subject, &checks, condition))
                 .collect(),
         }
     }
 
     /// Judges a probe or a hold by the rules of any run. `alone` has one subject with that one trial.
-    pub fn judge_trial(&self, mut alone: Run) -> Assessment {
-        summarize(&mut alone);
-        self.verdict_of_trials(
-            &alone,
-            &VerdictTable::from_run(&alone),
-            &alone.subjects[0],
-            &self.phases(&alone),
-        )
+    pub fn judge_trial(&self, mut alone: Run) -> ObjectiveVerdict {
+        let table = summarize(&mut alone);
+        self.verdict_of_trials(&alone, &table, &alone.subjects[0], &self.phases(&alone))
     }
 
     /// The names of the subjects that meet it.
-    pub fn met_by<'r>(&self, run: &'r Run) -> Vec<&'r str> {
-        let table = VerdictTable::from_run(run);
+    pub fn met_by<'r>(&self, run: &'r Run, table: &VerdictTable) -> Vec<&'r str> {
         let met =
-            run.subjects.iter().filter(|subject| self.judge(run, &table, subject).verdict == Verdict::Met);
+            run.subjects.iter().filter(|subject| self.judge(run, table, subject).verdict == Verdict::Met);
         met.map(|subject| subject.name.as_str()).collect()
     }
 

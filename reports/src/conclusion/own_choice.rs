@@ -117,8 +117,9 @@ impl Concluded {
             );
         }
         let failed = self
-            .gates
+            .gates()
             .iter()
+            .map(|verdict| &verdict.result)
             .filter(|gate| gate.subject == subject.name && !gate.holds && gate.baseline.is_none());
         all.extend(
             failed.filter_map(|gate| Some((gate.metric.parse().ok()?, gate.phase.clone(), gate.limit?))),

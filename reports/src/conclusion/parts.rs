@@ -37,6 +37,15 @@ pub(super) fn worst(phase: &Phase, metric: Metric) -> Option<(&Breakdown, &PartF
     phase.outliers(Until::for_metric(metric)?).max_by(|a, b| figure(a.1).total_cmp(&figure(b.1)))
 }
 
+/// The topic with the largest share of failed messages, of those that fail more than the others.
+pub(super) fn most_failing(phase: &Phase) -> Option<(&Breakdown, &PartFigures)> {
+    let all = phase
+        .breakdowns
+        .iter()
+        .flat_map(|breakdown| breakdown.slowest.iter().map(move |part| (breakdown, part)));
+    all.filter(|(_, part)| part.failed > 0).max_by(|a, b| a.1.failed_share().total_cmp(&b.1.failed_share()))
+}
+
 /// Like `group 1 of 32`, or `group 2 of topic 7`.
 pub(crate) fn name(breakdown: &Breakdown, part: &PartFigures) -> String {
     let all = count(breakdown.parts as u64);

@@ -57,7 +57,7 @@ impl<'r> Entry<'r> {
     /// Whether the error of the shards' clocks may be all that parts the two figures.
     fn is_within_clock_doubt_of(&self, other: &Self) -> bool {
         let [own, other] = [self, other]
-            .map(|entry| entry.clock_doubt.map_or([entry.interval.median; 2], |doubt| doubt.range));
+            .map(|entry| entry.clock_doubt.map_or([entry.interval.median; 2], ClockDoubt::range));
         (own[0] < own[1] || other[0] < other[1]) && own[0] <= other[1] && other[0] <= own[1]
     }
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::{VerdictTable, statistics::median};
 use crate::text::distinct;
 
-/// Times and lags are medians over the trials. Counts are sums, and trouble in any trial counts.
+/// Times are medians over the trials, and the lag is the largest. Counts are sums, and trouble in any trial counts.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Service {
     #[serde(flatten)]
@@ -127,8 +127,6 @@ fn arrivals(trials: &[&Arrivals]) -> Option<Arrivals> {
 }
 
 fn group(trials: &[&GroupFigures]) -> Option<GroupFigures> {
-    let mut lags: Vec<u64> = trials.iter().map(|one| one.largest_lag).collect();
-    lags.sort_unstable();
     let still_partitions = distinct(trials.iter().flat_map(|one| &one.still_partitions));
     let mut unfollowed = Vec::new();
     for found in trials.iter().flat_map(|one| &one.unfollowed) {
@@ -142,7 +140,7 @@ fn group(trials: &[&GroupFigures]) -> Option<GroupFigures> {
             .iter()
             .filter_map(|one| one.further_deliveries)
             .reduce(|sum, count| sum + count),
-        largest_lag: *lags.get(lags.len() / 2)?,
+        largest_lag: trials.iter().map(|one| one.largest_lag).max()?,
         earlier_backlog: trials.iter().map(|one| one.earlier_backlog).max()?,
         is_lag_unknown: trials.iter().any(|one| one.is_lag_unknown),
         of_others: trials.iter().map(|one| one.of_others).sum(),

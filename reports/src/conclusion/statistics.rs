@@ -1,10 +1,8 @@
 //! Statistics over a run: pure functions of its trials and its seed. Only the conclusion can reach them.
 
-use std::collections::BTreeMap;
-
 use queuebench_model::{Interval, LoadVerdict, Metric, Phase, PhaseSummary, Subject, TRIALS_MIN, Trial};
 
-use crate::{run::Run, text::distinct};
+use crate::{conclusion::figures::Figures, run::Run, text::distinct};
 
 mod around_fault;
 pub(super) mod calm;
@@ -26,17 +24,19 @@ mod stalls;
 mod vote;
 
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
-pub(crate) use calm::{describe_disturbance, is_busy};
+pub(crate) use calm::{describe_disturbance, describe_unmetered_work, is_busy};
 pub(crate) use changes::changes;
 pub(crate) use comparison::{Costs, Rule, cost, interval_of, is_decided, verdict};
 pub(crate) use drift::{Levels, Trends, step_ranges, trends};
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
-pub(crate) use load::{is_measured, latency_metric, load_of, rate_metric, reading_groups};
+pub(crate) use load::{
+    acknowledged_per_s, is_measured, latency_metric, load_of, rate_metric, reading_groups,
+};
 pub(crate) use peak::{open_load, peak_per_s, slowest_us};
 pub(crate) use scaling::{Gain, Limit, Point, Scaling, scalings};
 pub(crate) use stalls::pooled;
-pub(crate) use vote::Vote;
+pub(crate) use vote::{Vote, kept_up_in_most};
 
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 pub use changes::Change;
@@ -48,44 +48,17 @@ pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub use rate_step::rate_step;
 pub use stalls::add_stall_warnings;
 
-fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
+fn summarize_phase(run: &Run, subject: &Subject, phase: &str) -> PhaseSummary {
+    let figures = Figures::new(run, subject);
     let mut summary = PhaseSummary::new();
     for metric in Metric::all() {
-        let values: Vec<f64> = by_round(subject, phase, metric).into_values().collect();
-        if let Some(interval) =
-            interval(&values, bootstrap::seed_of(seed, &[&subject.name, phase, metric.key()]))
-        {
+        let values: Vec<f64> = figures.by_round(phase, metric).into_values().collect();
+        let seed = bootstrap::seed_of(run.seed, &[&subject.name, phase, metric.key()]);
+        if let Some(interval) = interval(&values, seed) {
             summary.insert(metric.key().to_owned(), interval);
         }
     }
     summary
-}
-
-/// A metric's value in each round in which it was measured.
-///
-/// Skips the rounds that are left out as disturbed. Error metrics always include every round.
-pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
-    let values = values_by_round(subject, phase, metric, false);
-    // A subject that did not recover in most trials has no median time to recover. The other trials would flatter it.
-    if metric == Metric::Recovery
-        && !Vote::new(values.len(), by_round(subject, phase, Metric::Unavailable).len()).is_most()
-    {
-        return BTreeMap::new();
-    }
-    values
-}
-
-/// Its value in the rounds that [`by_round`] skips.
-pub(crate) fn left_out_by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
-    values_by_round(subject, phase, metric, true)
-}
-
-fn values_by_round(subject: &Subject, phase: &str, metric: Metric, left_out: bool) -> BTreeMap<u32, f64> {
-    measured_as(subject, phase)
-        .filter(|(_, phase)| is_skipped(subject, phase, metric) == left_out)
-        .filter_map(|(trial, phase)| Some((trial.index, metric.read(subject.provisioner, trial, phase)?)))
-        .filter(|(_, value)| value.is_finite())
-        .collect()
 }
 
 /// Whether a median leaves out this phase of one of the subject's trials.
@@ -123,13 +96,13 @@ pub(super) fn interval(values: &[f64], seed: u64) -> Option<Interval> {
 /// Fills in the summary of each subject and measured phase.
 pub(super) fn fill_in_summaries(run: &mut Run) {
     calm::leave_out_disturbed(run);
-    let seed = run.seed;
-    for subject in &mut run.subjects {
+    for index in 0..run.subjects.len() {
+        let subject = &run.subjects[index];
         let mut summary = indexmap::IndexMap::new();
         for phase in distinct(subject.phases().filter(|phase| phase.measured).map(|phase| &phase.name)) {
-            summary.insert(phase.to_owned(), summarize_phase(seed, subject, phase));
+            summary.insert(phase.to_owned(), summarize_phase(run, subject, phase));
         }
-        subject.summary = summary;
+        run.subjects[index].summary = summary;
     }
 }
 

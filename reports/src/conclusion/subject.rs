@@ -15,7 +15,7 @@ use super::{
     upgrade::messages_carried_over,
 };
 use crate::{
-    conclusion::{Judgement, Objective, VerdictTable},
+    conclusion::{Objective, ObjectiveResult, VerdictTable},
     run::{Proof, Run, SubjectKind, WarningCode, is_unfinished},
     text::distinct,
 };
@@ -78,7 +78,7 @@ pub struct SubjectConclusion {
     pub(crate) is_yardstick: bool,
     /// `None` unless the run has an objective.
     #[serde(skip)]
-    pub(super) judgement: Option<Judgement>,
+    pub(super) judgement: Option<ObjectiveResult>,
 }
 
 /// What a table says about a subject's delivery.
@@ -293,7 +293,7 @@ impl SubjectConclusion {
         overloads.map(|stage| stage.counts.rejected + stage.counts.unknown).sum()
     }
 
-    fn take_judgement(&mut self, judgement: Judgement, rate_per_s: f64) {
+    fn take_judgement(&mut self, judgement: ObjectiveResult, rate_per_s: f64) {
         self.verdict = Some(judgement.verdict);
         self.reasons.clone_from(&judgement.reasons);
         self.highest_per_s = judgement.highest_per_s;

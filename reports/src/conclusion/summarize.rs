@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Conclusion, VerdictTable, comparisons, limit::grants, statistics::fill_in_summaries, warnings};
+use super::{
+    Conclusion, GateVerdicts, VerdictTable, comparisons, figures::grants, statistics::fill_in_summaries,
+    warnings,
+};
 use crate::{
     record::{
         self,
@@ -14,23 +17,21 @@ use crate::{
 };
 
 impl RunFolder {
-    /// Reads `result.json`. For an unfinished folder it marks the record partial and computes the missing statistics.
+    /// Reads `result.json`, and concludes it by today's rules. The record of an unfinished folder is marked partial.
     ///
     /// # Errors
     /// Gives the line and column of a syntax error, or both versions if the format differs.
     pub fn record(&self) -> Result<record::Run, FolderError> {
         let mut run = read_record(&self.path().join(RECORD_FILE))?;
         self.count_released_hold(&mut run);
-        if self.is_partial() {
-            run.partial = true;
-            run.judge_with(summarize);
-        }
+        run.partial |= self.is_partial();
+        run.revise(|_| {});
         Ok(run)
     }
 
     /// Writes `result.json` with the conclusion, for scripts that read the file. Our own readers conclude anew.
     ///
-    /// The statistics must be filled in. A sweep's own record has no subjects, and gets no conclusion.
+    /// A sweep's own record has no subjects, and gets no conclusion.
     pub fn write_concluded_record(&self, run: &record::Run) -> Result<PathBuf, FolderError> {
         #[derive(Serialize)]
         struct Concluded<'r> {
@@ -39,7 +40,7 @@ impl RunFolder {
             #[serde(skip_serializing_if = "Option::is_none")]
             conclusion: Option<Conclusion>,
         }
-        let conclusion = (!run.subjects.is_empty()).then(|| Conclusion::from_run(&Run::decode(run)));
+        let conclusion = (!run.subjects.is_empty()).then(|| Conclusion::from_run(Run::decode(run)));
         self.write_as_record(&Concluded { record: run, conclusion })
     }
 
@@ -56,8 +57,9 @@ impl RunFolder {
     }
 }
 
-/// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
-pub fn summarize(run: &mut Run) {
+/// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials. Returns
+/// the run's table, which is made nowhere else.
+pub fn summarize(run: &mut Run) -> VerdictTable {
     grants::judge_all(run);
     fill_in_summaries(run);
     let table = VerdictTable::from_run(run);
@@ -66,16 +68,42 @@ pub fn summarize(run: &mut Run) {
     let found = warnings::find(run, &table);
     run.warnings.retain(|known| !known.code.is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, found);
-    run.verdicts.delivery = super::delivery_verdict(run);
+    // A sweep's own record has the verdict of its points.
+    if !run.subjects.is_empty() {
+        run.verdicts.delivery = super::delivery_verdict(run);
+    }
+    table
 }
 
-/// Gives the run the verdict of its stored gates, and summarizes anew if they have changed which missing results are allowed.
-pub fn follow_gates(run: &mut Run) {
-    if grants::judge_all(run) {
-        summarize(run);
+impl record::Run {
+    /// Changes the run or its questions, and then writes all statistics and verdicts anew.
+    pub fn revise<T>(&mut self, change: impl FnOnce(&mut Run) -> T) -> T {
+        let (result, gates) = self.judge_with(|run| {
+            let result = change(run);
+            let table = summarize(run);
+            (result, GateVerdicts::from_run(run, &table))
+        });
+        self.write_gates(&gates);
+        result
     }
-    let word = if run.gates.iter().all(|result| result.holds) { "passed" } else { "failed" };
-    run.verdicts.gate = (!run.gates.is_empty()).then(|| word.to_owned());
+
+    /// The record of a finished run, with its statistics and verdicts.
+    pub fn from_finished(mut run: Run) -> Self {
+        let table = summarize(&mut run);
+        let gates = GateVerdicts::from_run(&run, &table);
+        let mut record = Self::from(run);
+        record.write_gates(&gates);
+        record
+    }
+
+    /// These keys are for scripts that read the file. Our own readers answer the gates anew.
+    fn write_gates(&mut self, gates: &GateVerdicts) {
+        self.gates = gates.all.iter().map(|verdict| verdict.result.clone()).collect();
+        // A sweep's own record has the verdict of its points.
+        if !self.subjects.is_empty() {
+            self.verdicts.gate = gates.word().map(str::to_owned);
+        }
+    }
 }
 
 #[cfg(test)]

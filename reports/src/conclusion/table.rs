@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 
-use queuebench_model::{KeepingUp, KeptUp, Metric, OwnWait, Shortfall, Subject, Trial};
+use queuebench_model::{KeepingUp, KeptUp, Metric, NOISE_THRESHOLD, OwnWait, Shortfall, Subject};
 
 use super::{
     Conditions,
+    figures::{Figures, Reading},
     statistics::{Vote, median},
 };
 use crate::{run::Run, text::distinct};
@@ -22,8 +23,6 @@ mod keeping_up;
 mod leading;
 pub(super) mod own_wait;
 
-use failed_requests::FailedShares;
-
 pub(crate) use clocks::ClockDoubt;
 pub(crate) use doubt::Doubt;
 pub(super) use failed_requests::unanswered;
@@ -33,7 +32,7 @@ pub(super) use keeping_up::{held_consumers_back, keeping_up_in_trial};
 pub(crate) use leading::{Leading, PhaseMetric};
 
 #[derive(Debug)]
-pub(crate) struct VerdictTable {
+pub struct VerdictTable {
     /// By the subject's name.
     subjects: HashMap<String, Rows>,
     pub(crate) leading: Leading,
@@ -60,7 +59,7 @@ pub(crate) struct Row {
     /// Whom it may be ranked against.
     pub(crate) conditions: Conditions,
     pub(crate) doubt: Doubt,
-    pub(crate) failed: FailedShares,
+    pub(crate) has_many_failures: bool,
     /// The share of the messages that were never sent, if there are any. They would have been the slowest.
     pub(crate) unsent_share: Option<f64>,
     /// Whether half of the trials ended early.
@@ -78,8 +77,8 @@ pub(crate) struct Row {
 }
 
 impl VerdictTable {
-    /// The summaries of the run's subjects must be filled in.
-    pub(crate) fn from_run(run: &Run) -> Self {
+    /// Only [`summarize`](super::summarize) calls it, once the subjects have their summaries.
+    pub(super) fn from_run(run: &Run) -> Self {
         let phases = distinct(run.phases().map(|phase| &phase.name));
         let mut table = Self { subjects: HashMap::new(), leading: Leading::default() };
         for subject in &run.subjects {
@@ -118,6 +117,17 @@ impl Row {
         let mut conditions = Conditions::in_phase(subject, phase);
         // The figures of its short trials do not last, so they beat nobody.
         conditions.is_excluded |= lapse_in_hold.is_some();
+        let figures = Figures::new(run, subject);
+        let (mut ranges, mut clock_doubts) = (Vec::new(), Vec::new());
+        for metric in Metric::all().filter(|metric| metric.quantile().is_some()) {
+            let figure = figures.median(phase, metric);
+            if is_shown_as_range(&figure) {
+                ranges.push((metric, figure.range));
+            }
+            if let Some(doubt) = ClockDoubt::in_figure(subject, phase, metric, &figure) {
+                clock_doubts.push((metric, doubt));
+            }
+        }
         Self {
             keeping_up,
             lapse_in_hold,
@@ -127,35 +137,22 @@ impl Row {
             lasting_backlog: trials.lasting_backlog(),
             conditions,
             doubt: Doubt::in_trials(subject, phase, &trials),
-            failed: FailedShares::in_phase(subject, phase),
+            has_many_failures: failed_requests::has_many_failures(subject, phase),
             unsent_share: median(&Vec::from_iter(unsent_shares)).filter(|share| *share > 0.0),
             is_cut_short: Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half(),
             lacks_messages: Vote::in_phase(subject, phase, |trial, _| trial.lacks_messages()).is_half(),
             outlasting: Metric::all().filter(outlasts_load).collect(),
-            ranges: Metric::all()
-                .filter_map(|metric| Some((metric, range(subject, phase, metric)?)))
-                .collect(),
+            ranges,
             own_waits: Metric::all()
                 .filter_map(|metric| Some((metric, own_wait::in_median_trial(run, subject, phase, metric)?)))
                 .collect(),
-            clock_doubts: Metric::all()
-                .filter_map(|metric| Some((metric, ClockDoubt::for_figure(subject, phase, metric)?)))
-                .collect(),
+            clock_doubts,
         }
     }
 
-    /// Where the true value lies, if it is not known exactly. The end is infinite if nothing bounds it.
-    pub(crate) fn bounds(&self, metric: Metric) -> Option<[f64; 2]> {
-        let Some(clocks) = self.clock_doubt(metric) else { return self.range_of_service(metric) };
-        let Some([lowest, highest]) = self.range_of_service(metric) else { return Some(clocks.range) };
-        Some([(lowest - clocks.error_us()).max(0.0), highest + clocks.error_us()])
-    }
-
-    /// The [`bounds`](Self::bounds), if they are so wide that they are shown in place of the figure.
+    /// Where the true value lies, if that is shown in place of the figure. The end is infinite if nothing bounds it.
     pub(crate) fn range(&self, metric: Metric) -> Option<[f64; 2]> {
-        let is_wide = self.range_of_service(metric).is_some()
-            || self.clock_doubt(metric).is_some_and(ClockDoubt::is_large);
-        self.bounds(metric).filter(|_| is_wide)
+        self.ranges.iter().find(|(known, _)| *known == metric).map(|(_, range)| *range)
     }
 
     pub(crate) fn own_wait(&self, metric: Metric) -> Option<OwnWait> {
@@ -164,12 +161,6 @@ impl Row {
 
     pub(crate) fn clock_doubt(&self, metric: Metric) -> Option<ClockDoubt> {
         self.clock_doubts.iter().find(|(known, _)| *known == metric).map(|(_, doubt)| *doubt)
-    }
-
-    /// Present if only a service's broker was asked, or its results are ambiguous or not all there.
-    pub(crate) fn range_of_service(&self, metric: Metric) -> Option<[f64; 2]> {
-        let &(_, [lowest, highest]) = self.ranges.iter().find(|(known, _)| *known == metric)?;
-        Some([lowest, if self.lacks_messages { f64::INFINITY } else { highest }])
     }
 
     /// Whether a backlog grew in an open phase.
@@ -183,16 +174,8 @@ impl Row {
     }
 }
 
-fn range(subject: &Subject, phase: &str, metric: Metric) -> Option<[f64; 2]> {
-    let phases = || subject.counted(phase).map(|(_, phase)| phase);
-    let lacks_results = Vote::in_phase(subject, phase, |trial, phase| {
-        trial.has_results() && trial.lacks_messages() && phase.lacks_own()
-    })
-    .is_half();
-    if metric.is_end_to_end() && (lacks_results || subject.trials.iter().any(Trial::has_ambiguous_results)) {
-        return Some([subject.median(phase, metric)?, f64::INFINITY]);
-    }
-    let lowest = median(&Vec::from_iter(phases().filter_map(|phase| metric.earliest(phase))))?;
-    let hides_work = phases().any(|phase| phase.watched.is_some_and(|watched| watched.hides_work));
-    Some([lowest, if hides_work { f64::INFINITY } else { subject.median(phase, metric)? }])
+/// A range that is no wider than the noise of any figure shows as its value, unless only a service's broker tells it.
+fn is_shown_as_range(figure: &Reading) -> bool {
+    let Some(value) = figure.value else { return false };
+    !figure.has_failed() && (figure.is_coarse || figure.range[1] - value > NOISE_THRESHOLD * value)
 }

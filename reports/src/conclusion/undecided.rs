@@ -37,21 +37,20 @@ pub struct Undecided {
     pub what: String,
 }
 
-/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
-/// statistics must be filled in.
-pub fn undecided(run: &Run) -> Vec<Undecided> {
-    pairs(run, undecided_pairs)
+/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other.
+pub fn undecided(run: &Run, table: &VerdictTable) -> Vec<Undecided> {
+    pairs(run, table, undecided_pairs)
 }
 
 /// Lists the headline's ratios that are not yet known within a factor of 2.
-pub fn imprecise(run: &Run) -> Vec<Undecided> {
-    pairs(run, |ranker| imprecise_pair(ranker).into_iter().collect())
+pub fn imprecise(run: &Run, table: &VerdictTable) -> Vec<Undecided> {
+    pairs(run, table, |ranker| imprecise_pair(ranker).into_iter().collect())
 }
 
 /// Lists the undecided pairs of any two subjects whose medians are far apart. More trials will soon decide them.
-pub fn far_apart(run: &Run) -> Vec<Undecided> {
+pub fn far_apart(run: &Run, table: &VerdictTable) -> Vec<Undecided> {
     const FAR: f64 = 1.5;
-    pairs(run, |&Ranker { run, phase, metric, .. }| {
+    pairs(run, table, |&Ranker { run, phase, metric, .. }| {
         let at = |name: &str| run.subjects.iter().position(|subject| subject.name == name);
         run.comparisons
             .iter()
@@ -62,8 +61,7 @@ pub fn far_apart(run: &Run) -> Vec<Undecided> {
     })
 }
 
-fn pairs(run: &Run, find: fn(&Ranker<'_>) -> Vec<[usize; 2]>) -> Vec<Undecided> {
-    let table = &VerdictTable::from_run(run);
+fn pairs(run: &Run, table: &VerdictTable, find: fn(&Ranker<'_>) -> Vec<[usize; 2]>) -> Vec<Undecided> {
     let open = |(metric, phase): &PhaseMetric| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {
             let (a_name, b_name) = (&run.subjects[a].name, &run.subjects[b].name);

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use queuebench_model::{Doubt, LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
 
+use super::figures::Figures;
 use crate::{
     conclusion::{
         VerdictTable,
-        statistics::{by_round, describe_disturbance, is_busy, skips_limited_trials},
+        statistics::{
+            acknowledged_per_s, describe_disturbance, describe_unmetered_work, is_busy, skips_limited_trials,
+        },
     },
     run::{AckPromise, Counted, Proof, Run, SubjectKind, Warning, WarningCode},
     text::{and, capitalized, count, distinct, plural},
@@ -130,6 +133,10 @@ impl Warnings {
     }
 
     fn about_disturbance(&mut self, run: &Run) {
+        if let Some(text) = describe_unmetered_work(run) {
+            self.warnings.push((WarningCode::CpuStolen, Warning::new(WarningCode::MachineBusy, None, text)));
+            return;
+        }
         let Some(text) = describe_disturbance(run) else { return };
         let was_busy = run.measured_phases().iter().any(|phase| is_busy(run, phase));
         let code = if was_busy { WarningCode::MachineBusy } else { WarningCode::DisturbedTrials };
@@ -266,8 +273,7 @@ impl Warnings {
 
     fn about_consumers(&mut self, run: &Run, table: &VerdictTable, subject: &Subject) {
         for phase in subject.summary.keys().filter(|phase| table.row(subject, phase).consumers_fell_behind) {
-            let rates =
-                subject.median(phase, Metric::Received).zip(subject.median(phase, Metric::Throughput));
+            let rates = subject.median(phase, Metric::Received).zip(acknowledged_per_s(subject, phase));
             let share = rates
                 .map(|(received, acknowledged)| received / run.profile.consumer_groups as f64 / acknowledged);
             let how_far = match table.row(subject, phase).keeping_up.filter(|found| found.is_only_at_peak) {
@@ -312,7 +318,8 @@ impl Warnings {
             let mut unstable: Vec<String> = Vec::new();
             for phase in run.measured_phases() {
                 for metric in [Metric::Throughput, Metric::ResponseP95] {
-                    let values: Vec<f64> = by_round(subject, &phase, metric).into_values().collect();
+                    let values: Vec<f64> =
+                        Figures::new(run, subject).numbers_by_round(&phase, metric).into_values().collect();
                     let low = values.iter().copied().fold(f64::INFINITY, f64::min);
                     let high = values.iter().copied().fold(0.0, f64::max);
                     if values.len() > 1 && low > 0.0 && high / low > UNSTABLE_SPREAD {

@@ -1,6 +1,4 @@
 //! Several runs side by side, or a run with its baseline, for a terminal and in Markdown. `render` has their pages.
-//!
-//! The statistics of every run must be filled in.
 
 use std::path::Path;
 

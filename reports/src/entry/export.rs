@@ -11,7 +11,11 @@ use queuebench_model::Direction;
 use crate::{
     conclusion::Concluded,
     histograms::Histograms,
-    record,
+    record::{
+        self,
+        folder::{FolderError, HOLD_FOLDER, RunFolder},
+    },
+    run::Profile,
     views::{
         self,
         export::{bencher_measurements, csv_rows, dashboard_entries, distributions, openmetrics_run},
@@ -19,7 +23,7 @@ use crate::{
     words::{self, summary},
 };
 
-/// Exports a run in one format. Its statistics must be filled in ([`crate::statistics::summarize`]).
+/// Exports a run in one format.
 ///
 /// # Errors
 /// When encoding fails, which does not happen for a record that was read successfully.
@@ -40,6 +44,25 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
         Format::Omb => omb::results(views::omb::loads(&concluded(), histograms))?,
         Format::Junit => junit::document(&[words::junit::of_run(&concluded())]),
     })
+}
+
+/// The stage that an export is made from, if that is not the run itself. OpenMessaging's result of a search is the load at
+/// the rate that it found, which is our soak test.
+///
+/// # Errors
+/// When the folder of that soak test cannot be opened.
+pub fn stage_to_export(
+    folder: &RunFolder,
+    run: &record::Run,
+    format: Format,
+) -> Result<Option<RunFolder>, FolderError> {
+    let of_hold = folder.path().join(HOLD_FOLDER);
+    let searches = Profile::from(run.profile.clone()).searches;
+    if format == Format::Omb && searches && of_hold.is_dir() {
+        RunFolder::open(&of_hold).map(Some)
+    } else {
+        Ok(None)
+    }
 }
 
 /// One distribution per subject, phase and kind, all trials merged: `kafka/steady/response` and its text.

@@ -13,7 +13,7 @@ use super::concluded;
 use super::export::ExportError;
 pub use crate::views::runs::RUNS_MAX;
 use crate::{
-    conclusion::{Concluded, Curves, HEADROOM_FOLDER, summarize, sweep::Sweep},
+    conclusion::{Concluded, Curves, HEADROOM_FOLDER, sweep::Sweep},
     histograms::Histograms,
     record::{
         self,
@@ -164,10 +164,8 @@ pub fn write_all_with_baseline(
         write_summaries(folder, charts, &sweep.markdown(), &sweep.csv()?)?;
         return Ok(folder.write(REPORT_FILE, html_sweep(&sweep)?.as_bytes())?);
     }
-    let mut record = folder.record()?;
+    let record = folder.record()?;
     let histograms = folder.histograms()?;
-    // The record of a killed run has no statistics yet.
-    record.judge_with(summarize);
     let run = concluded(&record);
     let baseline = baseline.map(concluded);
     let page = Page::from_run(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());

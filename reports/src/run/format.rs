@@ -3,11 +3,14 @@
 //! It also recovers the facts that older records have only within sentences. These are the words of released versions, so
 //! they do not follow a change of today's wording.
 
-use queuebench_model::{Outcome, Subject};
+use queuebench_model::{
+    Outcome, Subject,
+    condition::{self, Limit},
+};
 use serde_json::json;
 
 use super::{Profile, Run, Skipped, Warning, WarningCode, name};
-use crate::record::{self, FORMAT};
+use crate::record::{self, AskedGate, FORMAT};
 
 /// How the reason of a skipped subject begins if it lacks something that the profile asks for.
 const UNABLE: &str = "cannot run this profile";
@@ -30,6 +33,7 @@ impl From<record::Run> for Run {
     fn from(mut record: record::Run) -> Self {
         let name = name::take(&mut record.profile);
         let warnings = (0..record.warnings.len()).map(|index| decode_warning(&record, index)).collect();
+        let asked = if record.asked.is_empty() { gates_of_results(&record) } else { record.asked };
         let subjects = record.subjects.into_iter();
         Self {
             subjects: subjects.map(|subject| decode_subject(subject, &record.warnings)).collect(),
@@ -47,7 +51,7 @@ impl From<record::Run> for Run {
             comparisons: record.comparisons,
             skipped: record.skipped.into_iter().map(Skipped::from).collect(),
             capacity: record.capacity,
-            gates: record.gates,
+            asked,
             calibration: record.calibration,
             verdicts: record.verdicts,
         }
@@ -72,7 +76,8 @@ impl From<Run> for record::Run {
             skipped: run.skipped.into_iter().map(Into::into).collect(),
             warnings: Vec::new(),
             capacity: run.capacity,
-            gates: run.gates,
+            asked: run.asked,
+            gates: Vec::new(),
             calibration: run.calibration,
             verdicts: run.verdicts,
         };
@@ -94,7 +99,7 @@ impl Run {
 impl record::Run {
     /// Judges it as a typed run, and stores the statistics, warnings, gates and verdicts. What was measured stays as its
     /// release wrote it.
-    pub fn judge_with<T>(&mut self, judge: impl FnOnce(&mut Run) -> T) -> T {
+    pub(crate) fn judge_with<T>(&mut self, judge: impl FnOnce(&mut Run) -> T) -> T {
         let mut run = Run::decode(self);
         let result = judge(&mut run);
         for (stored, subject) in self.subjects.iter_mut().zip(run.subjects) {
@@ -113,7 +118,7 @@ impl record::Run {
         }
         encode_warnings(run.warnings, self);
         self.comparisons = run.comparisons;
-        self.gates = run.gates;
+        self.asked = run.asked;
         self.verdicts = run.verdicts;
         result
     }
@@ -127,6 +132,32 @@ impl record::Run {
     pub fn outcome(&self) -> Option<Outcome> {
         self.subjects.iter().filter_map(|subject| self.outcome_of(subject)).max()
     }
+}
+
+/// The gates of a record before 0.2.0, which has only their results.
+fn gates_of_results(record: &record::Run) -> Vec<AskedGate> {
+    let mut all: Vec<AskedGate> = Vec::new();
+    for result in &record.gates {
+        let index = all.iter().position(|asked| asked.gate == result.gate).unwrap_or(all.len());
+        if index == all.len() {
+            all.push(AskedGate::new(&result.gate));
+        }
+        if condition::gate(&result.gate).is_ok_and(|gate| matches!(gate.limit, Limit::Baseline(_))) {
+            all[index].judged_earlier.push(result.clone());
+        }
+    }
+    // Such a record has left out the results that an unfinished run did not reach.
+    if record.partial && record.gates.iter().all(|result| result.holds) {
+        for asked in &mut all {
+            asked.unfinished = record.subjects.iter().map(|subject| subject.name.clone()).collect();
+        }
+    }
+    let has_failed = record.verdicts.gate.as_deref() == Some("failed") && !record.subjects.is_empty();
+    if has_failed && record.gates.iter().all(|result| result.holds) {
+        let unfit = Some("a gate does not fit this run or its baseline".to_owned());
+        all.push(AskedGate { unfit, ..AskedGate::default() });
+    }
+    all
 }
 
 fn decode_subject(record: record::Subject, warnings: &[record::Warning]) -> Subject {

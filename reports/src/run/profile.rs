@@ -12,6 +12,8 @@ pub struct Profile {
     pub(crate) name: String,
     /// Whether trials run until the comparisons are decided.
     pub(crate) is_sequential: bool,
+    /// The number of trials, unless the run chooses it.
+    pub(crate) fixed_trials: Option<usize>,
     pub(crate) phases: Vec<PlannedPhase>,
     pub(crate) work: Work,
     /// Each of them receives every message.
@@ -166,6 +168,7 @@ impl From<Value> for Profile {
         Self {
             name: profile["name"].as_str().unwrap_or("unnamed").to_owned(),
             is_sequential: profile["trials"] == AUTO,
+            fixed_trials: profile["trials"].as_u64().and_then(|trials| trials.try_into().ok()),
             phases: profile["phase"].as_array().into_iter().flatten().map(planned).collect(),
             work: Work::decode(&profile["consumer"], &mut unreadable),
             consumer_groups: read("groups", &profile["workload"]["groups"], &mut unreadable)

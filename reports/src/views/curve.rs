@@ -94,13 +94,17 @@ fn row(name: &str, point: &CurvePoint) -> Vec<String> {
         name.to_owned(),
         rate(point.offered_per_s),
         rate(point.median(|step| step.delivered_per_s)),
-        millis(point.median(|step| step.p50_us)),
-        millis(point.median(|step| step.p95_us)),
+        percentile_ms(point.median(|step| step.p50_us)),
+        percentile_ms(point.median(|step| step.p95_us)),
         or_dash(range),
-        millis(point.median(|step| step.p99_us)),
+        percentile_ms(point.median(|step| step.p99_us)),
         format!("{} of {}", point.kept_trials(), point.judged().len()),
         remark(point).unwrap_or_default(),
     ]
+}
+
+fn percentile_ms(us: f64) -> String {
+    if us.is_finite() { millis(us) } else { "failed".to_owned() }
 }
 
 pub(crate) fn csv_rows(curves: &Curves) -> impl Iterator<Item = CurveRow<'_>> {

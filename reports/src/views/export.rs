@@ -19,8 +19,8 @@ use crate::{
     views::chart::estimate,
 };
 
-/// Every summarized figure, with its subject and phase.
-fn figures(run: &Concluded) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
+/// Every summarized figure, with its subject and phase. One that has failed is infinite.
+fn all_figures(run: &Concluded) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
     let mut all = Vec::new();
     for subject in &run.subjects {
         for (phase, summary) in &subject.summary {
@@ -31,9 +31,15 @@ fn figures(run: &Concluded) -> impl Iterator<Item = (&Subject, &str, Metric, Int
     all.into_iter()
 }
 
+/// The figures that are numbers. A dashboard has no word for the others, so its series gets a gap.
+fn figures(run: &Concluded) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
+    all_figures(run)
+        .filter_map(|(subject, phase, metric, figure)| Some((subject, phase, metric, figure.as_number()?)))
+}
+
 /// `swept` has the values of a sweep at this point.
 pub(crate) fn csv_rows<'r>(run: &'r Concluded, swept: &'r [String]) -> impl Iterator<Item = csv::Row<'r>> {
-    figures(run).map(move |(subject, phase, metric, interval)| csv::Row {
+    all_figures(run).map(move |(subject, phase, metric, interval)| csv::Row {
         run: &run.id,
         subject: &subject.name,
         version: &subject.version,
@@ -61,8 +67,14 @@ pub(crate) fn dashboard_entries(
             Unit::Messages => (1.0, "messages"),
             Unit::Share => (0.01, "%"),
         };
+        // A dashboard finds a series by its name, and the CPU of the whole trial has the same title.
+        let title = if metric == Metric::PhaseCpuPerMessage {
+            "CPU per message in the phase"
+        } else {
+            metric.title()
+        };
         dashboard::Entry {
-            name: format!("{}/{}/{phase} {}", subject.name, run.profile.name, metric.title()),
+            name: format!("{}/{}/{phase} {title}", subject.name, run.profile.name),
             unit,
             estimate: estimate(interval).in_unit(factor),
             trials: interval.trials,
@@ -71,8 +83,9 @@ pub(crate) fn dashboard_entries(
 }
 
 pub(crate) fn bencher_measurements(run: &Concluded) -> impl Iterator<Item = bencher::Measurement> {
-    figures(run).filter_map(|(subject, phase, metric, Interval { median, ci95, .. })| {
-        // Bencher defines `latency` in nanoseconds and `throughput` in operations per second. The other measures are ours.
+    figures(run).map(|(subject, phase, metric, Interval { median, ci95, .. })| {
+        // Bencher defines `latency` in nanoseconds and `throughput` in operations per second. Five further measures
+        // have names in that style, which users' series depend on.
         let (measure, factor) = match metric {
             Metric::ResponseP50 => ("latency", 1e3),
             Metric::ResponseP95 => ("p95-latency", 1e3),
@@ -81,16 +94,16 @@ pub(crate) fn bencher_measurements(run: &Concluded) -> impl Iterator<Item = benc
             Metric::Throughput => ("throughput", 1.0),
             Metric::CpuPerMessage => ("cpu-ns-per-message", 1e3),
             Metric::RssPeak => ("memory-peak-bytes", 1.0),
-            _ => return None,
+            _ => (metric.key(), 1.0),
         };
-        Some(bencher::Measurement {
+        bencher::Measurement {
             benchmark: format!("{}/{}/{phase}", subject.name, run.profile.name),
             measure,
             estimate: Estimate {
                 median: median * factor,
                 ci95: ci95.map(|ci95| ci95.map(|bound| bound * factor)),
             },
-        })
+        }
     })
 }
 

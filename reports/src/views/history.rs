@@ -93,8 +93,8 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
                 let metric =
                     if wanted.follows_answer { point.latency_metric(phase, summary) } else { wanted.metric };
-                let interval = summary.get(metric.key()).filter(|interval| interval.median > 0.0);
-                let Some(interval) = interval.copied() else { continue };
+                let interval = summary.get(metric.key()).and_then(|interval| interval.as_number());
+                let Some(interval) = interval.filter(|interval| interval.median > 0.0) else { continue };
                 let class = point.durability.get(&subject.name).copied().map(durability);
                 let key =
                     ((profile.clone(), run.machine(), &subject.name, phase, metric), &point.load, class);
@@ -161,6 +161,7 @@ mod tests {
     fn runs(p95_ms: &[f64]) -> Vec<StoredRun> {
         let (run, _) = sample::run();
         let mut value = serde_json::to_value(&run).unwrap();
+        value["conclusion"] = "done".into();
         let of_day = |(day, ms): (usize, &f64)| {
             value["started_at"] = format!("2026-11-{:02}T10:00:00Z", day + 1).into();
             let figure = &mut value["subjects"][1]["summary"]["steady-2k"]["response_p95_us"];

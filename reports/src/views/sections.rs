@@ -157,8 +157,10 @@ impl Sections<'_> {
             let interval = subject.figure(phase, metric);
             let is_capped = metric.unit() == Unit::PerSecond && self.run.is_rate_capped(subject, phase);
             let bound = if is_capped { "at least " } else { "" };
+            let absent =
+                if subject.has_failed(phase, metric) { crate::words::load::FAILED } else { "not measured" };
             let text = interval.map_or_else(
-                || "not measured".to_owned(),
+                || absent.to_owned(),
                 |interval| format!("{bound}{}", scale.labelled(&interval)),
             );
             let bounds = or_dash(interval.and_then(|interval| scale.figure(&interval).interval));
@@ -187,10 +189,11 @@ impl Sections<'_> {
     /// The axis that some phases and metrics share.
     fn shared_axis(&self, phases: &[String], metrics: &[Metric]) -> Axis {
         let intervals = self.run.subjects.iter().flat_map(|subject| {
-            let summaries = phases.iter().filter_map(|phase| subject.summary.get(phase));
-            summaries.flat_map(|summary| metrics.iter().filter_map(|metric| summary.get(metric.key())))
+            phases.iter().flat_map(move |phase| {
+                metrics.iter().filter_map(move |metric| subject.figure(phase, *metric))
+            })
         });
-        Axis::for_values(intervals.flat_map(|interval| extent(*interval)))
+        Axis::for_values(intervals.flat_map(extent))
     }
 
     /// One chart for each phase, all on one axis.

@@ -53,8 +53,7 @@ pub struct StoredRun {
     /// Whether there is a report to open.
     #[serde(default)]
     pub has_report: bool,
-    #[serde(default)]
-    conclusion: Option<Ending>,
+    conclusion: Ending,
     /// The run itself, or each point of a sweep.
     #[serde(default)]
     pub(crate) points: Vec<StoredPoint>,
@@ -147,7 +146,7 @@ impl StoredRun {
             |one: &Skipped| record::Skipped { subject: one.subject.clone(), reason: one.reason.clone() };
         Self {
             points: points.unwrap_or_else(|| vec![StoredPoint::from_run(run, None)]),
-            conclusion: Some(ending),
+            conclusion: ending,
             headline: answer.headline,
             subjects: subjects_of(run),
             profile: ProfileName { name: run.profile.name.clone() },
@@ -166,7 +165,7 @@ impl StoredRun {
 
     /// How it ended, in a word or two.
     pub(crate) fn state(&self) -> &'static str {
-        self.conclusion.unwrap_or_else(|| Ending::from_verdicts(&self.verdicts, self.partial, None)).label()
+        self.conclusion.label()
     }
 
     /// The names of its subjects, also those of a sweep's points.

@@ -4,7 +4,7 @@ use queuebench_model::{Metric, Unit};
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, Judgement, Objective, Subject},
+    conclusion::{Concluded, Objective, ObjectiveResult, Subject},
     run::provisioner,
     text::{Figure, capitalized},
     views::palette::Palette,
@@ -16,7 +16,7 @@ use crate::{
         },
         hold,
         key_settings::{decisive_settings, key_settings},
-        load::{brief_load, column_scale, is_leading, megabytes_per_s, range_cell, rate_unit},
+        load::{brief_load, column_scale, failed_note, is_leading, megabytes_per_s, range_cell, rate_unit},
         summary_table::{State, delivery},
         title::{description, origin},
     },
@@ -178,7 +178,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                     .map(plain)
                     .or(interval.map(|interval| column_scale(run, phase, *metric).figure(&interval))),
                 href: row_id(run, subject, phase),
-                has_failed: run.gates.iter().any(|gate| {
+                has_failed: run.gates().iter().map(|verdict| &verdict.result).any(|gate| {
                     !gate.holds
                         && (&gate.subject, &gate.phase) == (&subject.name, phase)
                         && gate.metric == metric.key()
@@ -187,6 +187,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 flag: behind_note(run, subject, phase, *metric)
                     .filter(|_| subject.row(phase).unsent_share.is_none())
                     .map(|note| format!("△ {note}"))
+                    .or_else(|| failed_note(subject, phase, *metric).map(|note| format!("△ {note}")))
                     .or_else(|| flag(run, subject, phase, *metric).map(str::to_owned)),
             }
         }
@@ -272,7 +273,7 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
 
 /// The table of an objective, with what the page adds to each row.
 pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palette) -> minijinja::Value {
-    let row = |(subject, judgement): (&Subject, &Judgement)| {
+    let row = |(subject, judgement): (&Subject, &ObjectiveResult)| {
         minijinja::context! { setup => Setup::from_subject(run, subject, palette), verdict => judgement.verdict }
     };
     minijinja::context! {

@@ -324,7 +324,7 @@ pub(super) fn settings(run: &Concluded, fold: fn(&Subject) -> Option<String>) ->
 }
 
 fn refused(run: &Concluded, phase: &str) -> Option<String> {
-    let names = names_where(run, &|subject| subject.row(phase).failed.are_many())?;
+    let names = names_where(run, &|subject| subject.row(phase).has_many_failures)?;
     Some(format!(
         "{names} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
         run.load_of(phase)

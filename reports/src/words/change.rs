@@ -54,7 +54,7 @@ pub struct SubjectChange {
     pub throughput: Option<Change>,
 }
 
-/// The changes of every subject that both runs have. Their statistics must be filled in.
+/// The changes of every subject that both runs have.
 pub(crate) fn changes_since(baseline: &Concluded, new: &Concluded) -> Vec<SubjectChange> {
     let of_subject = |to: &Subject| {
         let pair = Pair { run: new, from: new.counterpart(to, baseline)?, to };
@@ -81,6 +81,15 @@ impl Pair<'_> {
     /// first look.
     pub(crate) fn line(&self, question: &str, phase: &str, metric: Metric) -> Option<ChangeLine> {
         let Self { run, from, to, .. } = *self;
+        if let Some(failed) = Difference::failed_side([from, to], phase, metric) {
+            let line = Line {
+                question: question.to_owned(),
+                result: format!("{} not compared", short_noun(metric, run.counted)),
+                rest: format!(" ({} failed too much of the load) {}.", failed.name, brief_load(run, phase)),
+                ..Line::default()
+            };
+            return Some(ChangeLine { with_figures: line.clone(), brief: line });
+        }
         let difference = Difference::in_rounds(run, [from, to], phase, metric)?;
         let mut words = self.change(phase, metric, difference)?.words;
         for line in [&mut words.with_figures, &mut words.brief] {

@@ -29,6 +29,10 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
         columns.extend(replay.shown.iter().map(|phase| (run.latency_metric(phase), phase.clone())));
     } else if let Some(phase) = run.latency_phase() {
         let metrics: &[Metric] = match run.latency_metric(&phase) {
+            // The response time of a service is its time from end to end.
+            Metric::EndToEndP95 if run.kind.is_behind_broker => {
+                &[Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99]
+            }
             Metric::EndToEndP95 => {
                 &[Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99, Metric::ResponseP95]
             }

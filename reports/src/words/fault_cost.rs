@@ -330,8 +330,8 @@ mod tests {
                     .contains("The recovery of nats is inconclusive: too little load")
             );
             let gate: Gate = "*.steady-10k.recovery_us < 60s".parse().unwrap();
-            let result = gate.evaluate(&run, None).unwrap().remove(0);
-            assert_eq!((result.holds, result.value), (false, None));
+            let line = gate.evaluate(&run, None).unwrap().remove(0);
+            assert_eq!((line.result.holds, line.result.value), (false, None));
         }
     }
 
@@ -342,7 +342,7 @@ mod tests {
         let wanted = "nats was unavailable for 3 s (its worst topic; 50 % of the load).";
         assert!(answer(&run).headline.contains(wanted), "{}", answer(&run).headline);
         let gate: Gate = "*.steady-10k.unavailable_us < 2s".parse().unwrap();
-        assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
+        assert!(!gate.evaluate(&run, None).unwrap()[0].result.holds);
     }
 
     #[test]
@@ -364,8 +364,8 @@ mod tests {
     fn a_gate_finer_than_the_spacing_of_the_messages_is_not_decided() {
         let judged = |stall, limit: &str| {
             let gate: Gate = format!("*.steady-10k.unavailable_us < {limit}").parse().unwrap();
-            let result = gate.evaluate(&paused(200, stall), None).unwrap().remove(0);
-            (result.holds, result.to_string().contains("inconclusive"))
+            let line = gate.evaluate(&paused(200, stall), None).unwrap().remove(0);
+            (line.result.holds, line.to_string().contains("inconclusive"))
         };
         assert_eq!(judged([14_010, 14_150], "1ms"), (true, true));
         assert_eq!(judged([14_010, 14_150], "300ms"), (true, false));

@@ -399,7 +399,7 @@ impl Located<'_> {
         }
     }
 
-    fn gate_line(&self) -> Option<&crate::conclusion::gate::Explained> {
+    fn gate_line(&self) -> Option<&crate::conclusion::gate::GateVerdict> {
         if let Detail::Gate(line) = &self.finding.detail { Some(line) } else { None }
     }
 

@@ -5,7 +5,7 @@ use queuebench_model::{Hold, Metric, Quantity, Unit};
 use crate::{
     conclusion::{Concluded, Subject},
     text::{Scale, at_rate, bounds, significant, span},
-    words::load::column_scale,
+    words::load::{FAILED, column_scale},
 };
 
 fn holds(run: &Concluded) -> impl Iterator<Item = &Hold> {
@@ -50,6 +50,9 @@ pub(crate) fn cell(
     metric: Metric,
 ) -> Option<(String, Option<&'static str>)> {
     let hold = subject.hold.as_ref()?;
+    if hold.has_failed(metric) {
+        return Some((FAILED.to_owned(), None));
+    }
     let quantity = match metric.unit() {
         Unit::PerSecond => Quantity::Rate,
         Unit::Bytes => Quantity::Memory,
@@ -66,6 +69,9 @@ pub(crate) fn cell(
 
 /// Like `8.63 s`, or `at least 101 ms`.
 pub(crate) fn figure(hold: &Hold, metric: Metric) -> Option<String> {
+    if hold.has_failed(metric) {
+        return Some(FAILED.to_owned());
+    }
     let bound = if hold.is_lower_bound(metric) { "at least " } else { "" };
     Some(format!("{bound}{}", Scale::alone(metric.unit(), hold.figure(metric)?)))
 }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     conclusion::{
         Concluded, DeliveryState, Ending, FindingKind, Subject,
-        gate::Explained,
+        gate::GateVerdict,
         sweep::{Sweep, label},
     },
     run::{Skipped, Warning, WarningCode},
@@ -42,7 +42,7 @@ pub(crate) fn of_run(run: &Concluded) -> TestSuite {
 
 /// A point of a sweep is not whole: its ending is not the exit code.
 fn suite(run: &Concluded, is_whole: bool) -> TestSuite {
-    let mut cases = Vec::from_iter(run.explained_gates().iter().map(gate));
+    let mut cases = Vec::from_iter(run.gates().iter().map(gate));
     cases.extend(unfit_gate(run));
     cases.extend(run.subjects.iter().filter_map(|subject| objective(run, subject)));
     cases.extend(run.subjects.iter().map(|subject| promise(run, subject)));
@@ -88,7 +88,7 @@ fn unexplained_failure<'c>(
     Some(TestCase { class: RUN, name: "the run passes".to_owned(), status: Status::Error, message })
 }
 
-fn gate(explained: &Explained) -> TestCase {
+fn gate(explained: &GateVerdict) -> TestCase {
     let result = &explained.result;
     let status = match result.holds {
         false => Status::Failure,

@@ -27,8 +27,19 @@ pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scal
     Scale::for_values(metric.unit(), medians)
 }
 
-/// A latency that is known only as a range, in the unit of its column: `12.0–5,020`, or `≥12.0`.
+/// What stands in place of a percentile that reaches the failed messages.
+pub(crate) const FAILED: &str = "failed";
+
+/// What stands below a median in place of its range, if some trials have no number.
+pub(crate) fn failed_note(subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
+    subject.has_failed_trials(phase, metric).then_some("failed in some trials")
+}
+
+/// A latency that is no single number, in the unit of its column: `12.0–5,020`, `≥12.0` or `failed`.
 pub(crate) fn range_cell(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<String> {
+    if subject.has_failed(phase, metric) {
+        return Some(FAILED.to_owned());
+    }
     let scale = column_scale(run, phase, metric);
     let number = |median| scale.figure(&Interval { median, ci95: None, trials: 1 }).value;
     Some(match subject.row(phase).range(metric)? {

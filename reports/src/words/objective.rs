@@ -5,7 +5,7 @@ use queuebench_model::{CapacityLimit, Metric, Verdict};
 use serde_json::{Value, json};
 
 use crate::{
-    conclusion::{Concluded, Judgement, Miss, Objective, Subject, gate::Slo},
+    conclusion::{Concluded, Miss, Objective, ObjectiveResult, Subject, gate::Slo},
     text::{and, rate, significant},
 };
 
@@ -20,7 +20,7 @@ pub(super) struct Usage {
 }
 
 /// A subject with how it did.
-type Judged<'r> = (&'r Subject, &'r Judgement);
+type Judged<'r> = (&'r Subject, &'r ObjectiveResult);
 
 /// The subject's name, with `in 4 of 5 trials` if the trials disagree.
 fn name((subject, judgement): Judged<'_>) -> String {
@@ -34,7 +34,7 @@ fn name((subject, judgement): Judged<'_>) -> String {
 }
 
 /// The reasons of a verdict, without the one that the headline gives for a miss of no condition.
-fn further_reasons(judgement: &Judgement) -> Vec<String> {
+fn further_reasons(judgement: &ObjectiveResult) -> Vec<String> {
     let Miss { place, conditions, reason } = &judgement.miss;
     let mut reasons = judgement.reasons.clone();
     if judgement.verdict == Verdict::Missed && conditions.is_empty() {
@@ -77,7 +77,13 @@ impl Objective {
     }
 
     /// What follows the verb of a subject's verdict. `is_named` says that the sentence has the objective already.
-    fn what(&self, run: &Concluded, subject: &Subject, judgement: &Judgement, is_named: bool) -> String {
+    fn what(
+        &self,
+        run: &Concluded,
+        subject: &Subject,
+        judgement: &ObjectiveResult,
+        is_named: bool,
+    ) -> String {
         let whole = if is_named { "it".to_owned() } else { self.words() };
         let Miss { place, conditions, reason } = &judgement.miss;
         let place = place.as_ref().map(|place| format!(" {place}")).unwrap_or_default();
@@ -166,7 +172,7 @@ impl Objective {
         }
     }
 
-    pub(super) fn headroom_cell(&self, subject: &Subject, judgement: &Judgement) -> (String, String) {
+    pub(super) fn headroom_cell(&self, subject: &Subject, judgement: &ObjectiveResult) -> (String, String) {
         let (word, why) = match subject.headroom.filter(|_| judgement.verdict == Verdict::Met) {
             Some((Some(highest), limit)) if highest > self.rate_per_s => {
                 let at_least = if limit == CapacityLimit::Slo { "" } else { "≥ " };

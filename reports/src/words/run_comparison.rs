@@ -153,7 +153,7 @@ fn legend(one: &Named<'_>, letter: &'static str) -> ComparedRun {
 
 fn gates(one: &Named<'_>, names_run: bool) -> Vec<String> {
     let run = if names_run { format!("In {}: ", one.label) } else { String::new() };
-    one.run.explained_gates().iter().map(|result| format!("{run}{result}")).collect()
+    one.run.gates().iter().map(|result| format!("{run}{result}")).collect()
 }
 
 fn logs_of(one: &Named<'_>) -> Vec<Log> {

@@ -1,6 +1,9 @@
 //! The results that the table of a run shows while it is under way.
 
-use super::{columns::CurveColumn, load::brief_load};
+use super::{
+    columns::CurveColumn,
+    load::{FAILED, brief_load},
+};
 use crate::{
     conclusion::{Concluded, Subject},
     text::{Scale, rate},
@@ -30,6 +33,9 @@ pub(crate) fn columns(run: &Concluded) -> Vec<Column> {
     } else if let Some(phase) = run.latency_phase() {
         let metric = run.latency_metric(&phase);
         all.push(column(format!("p95 {}", brief_load(run, &phase)), &|subject| {
+            if subject.has_failed(&phase, metric) {
+                return Some(FAILED.to_owned());
+            }
             let (bound, value) = match subject.row(&phase).range(metric) {
                 Some([_, f64::INFINITY]) => ("≥ ", subject.median(&phase, metric)?),
                 Some([_, highest]) => ("≤ ", highest),

@@ -51,7 +51,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
         changes: said.changes.clone(),
         settings: settings(run, many_changed_defaults),
         details: said.details(run),
-        gates: run.explained_gates().iter().map(ToString::to_string).collect(),
+        gates: run.gates().iter().map(ToString::to_string).collect(),
         notes,
         skipped: run
             .skipped

@@ -14,7 +14,7 @@ use crate::{
         columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading, short_heading_in},
         hold,
         key_settings::decisive_settings,
-        load::{brief_load, column_scale, is_leading, range_cell},
+        load::{brief_load, column_scale, failed_note, is_leading, range_cell},
         title::origin,
     },
 };
@@ -111,7 +111,12 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         }
         Column::Figure(metric, phase) => subject.figure(phase, *metric).map(|interval| {
             let figure = column_scale(run, phase, *metric).figure(&interval);
-            let note = subject.memory_note().filter(|_| *metric == Metric::RssPeak).map(str::to_owned);
+            let note = if *metric == Metric::RssPeak {
+                subject.memory_note()
+            } else {
+                failed_note(subject, phase, *metric)
+            };
+            let note = note.map(str::to_owned);
             let note =
                 note.or_else(|| behind_note(run, subject, phase, *metric).map(|_| "fell behind".to_owned()));
             let is_capped = metric.unit() == Unit::PerSecond && subject.row(phase).doubt.is_limited;

@@ -21,7 +21,9 @@ fn stored() -> RunFolder {
 #[test]
 fn a_stored_record_of_format_1_is_read_and_written_without_loss() {
     let folder = stored();
-    let run = folder.record().unwrap();
+    let run = queuebench_reports::folder::read_record(&folder.path().join("result.json")).unwrap();
+    // Concluding it anew changes nothing that was measured.
+    assert_eq!(folder.record().unwrap().subjects[0].trials[0].delivery, run.subjects[0].trials[0].delivery);
     assert_eq!(run.subjects.len(), 2);
     assert_eq!(run.subjects[0].trials[0].faults[0].kind, "restart");
     let text = fs::read_to_string(folder.path().join("result.json")).unwrap();
@@ -150,7 +152,7 @@ fn a_gate_judges_the_outage_of_a_released_run() {
     let folder = RunFolder::open(&root.path().join("20270104T130925Z-steady-92c064-b568e1")).unwrap();
     let run = folder.record().unwrap();
     let holds = |text: &str| {
-        text.parse::<queuebench_reports::gate::Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds
+        text.parse::<queuebench_reports::gate::Gate>().unwrap().evaluate(&run, None).unwrap()[0].result.holds
     };
     // The broker stood still for 2 s, at 100 messages a second.
     let gates = ["unavailable < 1.9s", "unavailable < 2.2s", "lag < 190", "lag < 220"];

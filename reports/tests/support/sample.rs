@@ -174,8 +174,10 @@ fn make(trials: u32) -> (Run, Histograms) {
         }],
         warnings: Vec::new(),
         capacity: None,
+        asked: Vec::new(),
         gates: Vec::new(),
         calibration: Some(Calibration {
+            foreign_share: None,
             offered_per_s: 10_000.0,
             schedule_lag_p50_us: 18.0,
             schedule_lag_p99_us: 41.0,

@@ -94,7 +94,7 @@ pub struct Profile {
     /// Trials for each system, or `"auto"` to go on until the comparisons are decided. Default 3.
     #[serde(default = "default_trials", with = "trials")]
     pub trials: u32,
-    /// The time limit of a run with `"auto"` trials. Default `10m`.
+    /// The time limit for `"auto"` trials and for trials that are repeated. Default `10m`.
     #[serde(default = "default_budget")]
     pub budget: Span,
     /// The time limit of the warm-up before a system's first trial; `0s` for none. By default up to a minute, and usually

@@ -134,7 +134,7 @@ pub(crate) struct GateFlags {
     /// Accept a baseline with a different load, machine or durability
     #[arg(long)]
     any_baseline: bool,
-    /// Fail a gate that the trials do not decide. Without this flag, such a gate passes
+    /// Fail a gate for which the run is too coarse, such as an undecided one against a baseline
     #[arg(long)]
     strict: bool,
 }

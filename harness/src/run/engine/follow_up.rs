@@ -7,6 +7,7 @@
 use queuebench_harness::profile::{Phase, RateShape};
 use queuebench_model::{Capacity, HoldResult, Subject, Verdict};
 use queuebench_reports::conclusion::Curve;
+use queuebench_reports::conclusion::VerdictTable;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::hold::{HOLD_FOLDER, attach};
 use queuebench_reports::objective::HEADROOM_FOLDER;
@@ -38,8 +39,8 @@ pub(crate) async fn run(
     if part.point.headroom.is_none() && part.point.holds.is_empty() {
         return Ok(());
     }
-    let so_far = summarized(&part.journal.record);
-    let names = qualified_subjects(&part.point, &so_far);
+    let (so_far, table) = summarized(&part.journal.record);
+    let names = qualified_subjects(&part.point, &so_far, &table);
     if names.is_empty() {
         return Ok(());
     }
@@ -81,9 +82,9 @@ pub(crate) async fn run(
 
 /// Returns the subjects that go on to the later stages. With an objective, they are those that met it. After a capacity
 /// search, they are those with a capacity. Otherwise they are those that finished their rounds.
-fn qualified_subjects<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
+fn qualified_subjects<'r>(point: &Point, so_far: &'r Run, table: &VerdictTable) -> Vec<&'r str> {
     if let Some(objective) = &point.objective {
-        return objective.met_by(so_far);
+        return objective.met_by(so_far, table);
     }
     if let Some(search) = &so_far.capacity {
         let with_capacity = search.subjects.iter().filter(|it| it.highest_per_s.is_some());

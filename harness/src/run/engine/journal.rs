@@ -12,9 +12,9 @@ use queuebench_harness::clock::{self, Nanos};
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{DeliveryVerdict, Stage, Subject, When};
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::{add_consistency, add_stall_warnings, summarize};
+use queuebench_reports::conclusion::{VerdictTable, add_consistency, add_stall_warnings, summarize};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
-use queuebench_reports::gate::{judge_growth, leave_out_unreached};
+use queuebench_reports::gate::{ask_about_growth, note_unfinished};
 use queuebench_reports::render;
 use queuebench_reports::run::{Run, Skipped, Warning, WarningCode};
 use queuebench_stores::consistency::Verdict;
@@ -287,7 +287,7 @@ impl Journal {
     /// Draws the HTML report from the trials so far, and returns its headline. `why` tells the reader why it is
     /// provisional. Call it only between trials, since drawing would disturb one.
     pub(crate) fn report_provisionally(&self, why: &str, ui: &Ui) -> anyhow::Result<String> {
-        let mut run = summarized(&self.record);
+        let (mut run, _) = summarized(&self.record);
         for warning in &mut run.warnings {
             if warning.is(WarningCode::Partial) {
                 warning.text = format!("This report is provisional: {why}.");
@@ -317,31 +317,29 @@ impl Journal {
         }
     }
 
-    /// Fills in the record's statistics, its warnings about the machine, and the results of the gates (the user's
-    /// pass/fail limits). With `judges_growth`, it also checks that the subjects' use of resources did not keep
-    /// growing.
+    /// Adds the gates (the user's pass/fail limits) to the record, and fills in its statistics and its warnings about the
+    /// machine. With `judges_growth`, further gates check that the subjects' use of resources did not keep growing.
     pub(crate) fn judge(&mut self, gates: &Gates, judges_growth: bool, is_interrupted: bool) {
         let record = &mut self.record;
         record.warnings.extend(record.subjects.iter().flat_map(remote::clock_warnings));
-        summarize(record);
-        record.warnings.extend(conditions::machine_warning(record, &self.foreign_cpu_shares));
-        add_stall_warnings(record, &self.histograms);
-        let gate_error = gates.judge_run(record).err();
+        // An interrupted run may lack the figures of a gate, which is no failure of its own.
+        if let Err(error) = gates.ask(record)
+            && !is_interrupted
+        {
+            self.failures.push(error.to_string());
+        }
+        if judges_growth {
+            ask_about_growth(record);
+        }
+        note_unfinished(record, is_interrupted);
         // An allowance is a limit that permits some messages to fail. Drop those that the record has as gates too, so
         // that `report --forget-gate` needs to remove them in one place only.
         for subject in &mut record.subjects {
-            subject.allowances.retain(|text| !record.gates.iter().any(|result| result.gate == *text));
+            subject.allowances.retain(|text| !record.asked.iter().any(|asked| asked.gate == *text));
         }
-        if judges_growth {
-            judge_growth(record);
-        }
-        // An interrupted run may lack the figures of a gate, which is no failure of its own.
-        if !is_interrupted && let Some(error) = &gate_error {
-            self.failures.push(error.to_string());
-        }
-        // A gate on something that the run did not get to measure has neither passed nor failed, so its result is
-        // removed.
-        leave_out_unreached(record, is_interrupted, gate_error.is_some());
+        summarize(record);
+        record.warnings.extend(conditions::machine_warning(record, &self.foreign_cpu_shares));
+        add_stall_warnings(record, &self.histograms);
     }
 
     /// Writes the final record and histograms, gives the folder its final name, and draws the report, which compares
@@ -351,7 +349,7 @@ impl Journal {
         interrupted: bool,
         baseline: Option<&queuebench_reports::record::Run>,
     ) -> anyhow::Result<RunReport> {
-        let run = self.record.into();
+        let run = queuebench_reports::record::Run::from_finished(self.record);
         self.folder.write_concluded_record(&run)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         // `shards` has only the working files of the trials.
@@ -425,9 +423,9 @@ impl Journal {
     }
 }
 
-/// Returns a copy of an unfinished record, with its statistics filled in.
-pub(crate) fn summarized(record: &Run) -> Run {
+/// Returns a copy of an unfinished record with its statistics filled in, and its table.
+pub(crate) fn summarized(record: &Run) -> (Run, VerdictTable) {
     let mut run = record.clone();
-    summarize(&mut run);
-    run
+    let table = summarize(&mut run);
+    (run, table)
 }

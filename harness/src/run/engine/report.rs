@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use queuebench_reports::comparison::terminal_with_baseline;
 use queuebench_reports::conclusion::{Conclusion, Ending};
 use queuebench_reports::folder::REPORT_FILE;
-use queuebench_reports::gate::Explained;
 use queuebench_reports::record::{Run, Skipped};
 use queuebench_reports::sweep::Sweep;
 use queuebench_reports::terminal::summary_within;
@@ -51,7 +50,7 @@ impl RunReport {
         let missing = self.missing.iter().map(|Skipped { subject, reason }| {
             format!("error: {subject} is required and could not be started: {reason}")
         });
-        let gates = Explained::all(&queuebench_reports::run::Run::decode(&self.run));
+        let gates = self.conclusion(None).gates.all;
         gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)
     }
 
@@ -60,7 +59,7 @@ impl RunReport {
     pub(crate) fn conclusion(&self, sweep: Option<&Sweep>) -> Conclusion {
         match sweep {
             Some(sweep) => sweep.conclusion().clone(),
-            None => Conclusion::from_run(&queuebench_reports::run::Run::decode(&self.run)),
+            None => Conclusion::from_run(queuebench_reports::run::Run::decode(&self.run)),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The gates that a finished run must pass. A gate is a condition on the run's figures. It may compare them with those
 //! of an earlier run, the baseline.
 
-use queuebench_reports::gate::{self, Gate, GateError, GateResult};
+use queuebench_reports::conclusion::{OpenLimit, open_limits};
+use queuebench_reports::gate::{self, Gate, GateError};
 use queuebench_reports::record::{self, Environment};
 use queuebench_reports::run::Run;
 
@@ -54,14 +55,8 @@ impl Gates {
             subjects: Vec::new(),
             ..baseline.clone()
         };
-        self.check_same(&to_come, Some(&baseline))
-    }
-
-    /// Refuses a baseline that was measured under other conditions than `run`, if any gate needs a comparable baseline.
-    fn check_same(&self, run: &Run, baseline: Option<&Run>) -> Result<(), GateError> {
-        let compares = self.gates.iter().any(Gate::needs_comparable_baseline);
-        if compares && let Some(baseline) = baseline {
-            let differences = gate::differences_between(run, baseline);
+        if self.gates.iter().any(Gate::needs_comparable_baseline) {
+            let differences = gate::differences_between(&to_come, &baseline);
             if !differences.is_empty() {
                 return Err(GateError::OtherBaseline { differences: differences.join("; ") });
             }
@@ -83,40 +78,31 @@ impl Gates {
         warnings
     }
 
-    /// Returns the results of gates against the baseline that are undecided, and that more trials may decide. The run's
-    /// statistics must be filled in.
-    pub(crate) fn open_results(&self, run: &Run) -> Vec<GateResult> {
-        match &self.baseline {
-            Some(baseline) => gate::open_results(&self.gates, run, &Run::decode(baseline)),
-            None => Vec::new(),
+    /// Returns the gates and objectives that further trials of an unfinished run may decide.
+    pub(crate) fn open_limits(&self, record: &Run) -> Vec<OpenLimit> {
+        if self.is_empty() && record.subjects.iter().all(|subject| subject.objective.is_none()) {
+            return Vec::new();
         }
+        let mut run = record.clone();
+        // No trial helps a gate that does not fit. The end of the run reports it.
+        let _ = self.ask(&mut run);
+        open_limits(run)
     }
 
-    /// Evaluates the gates and adds the results to the run's record. Earlier results of other gates stay, and a failed
-    /// one keeps the verdict failed. Returns the results of these gates.
+    /// Adds the gates to a run, beside those that it has.
     ///
     /// # Errors
     /// When a gate does not apply to this run, for instance because its subject was skipped, or when the baseline does
     /// not match. The run then counts as failed.
-    pub(crate) fn judge(&self, run: &mut record::Run) -> Result<Vec<GateResult>, GateError> {
-        if self.is_empty() { Ok(Vec::new()) } else { run.judge_with(|run| self.judge_run(run)) }
-    }
-
-    /// Evaluates the gates on a decoded run, stores the results and the verdict in it, and returns the results. An
-    /// error means that a gate or the baseline does not fit the run, which is then stored as failed.
-    pub(crate) fn judge_run(&self, run: &mut Run) -> Result<Vec<GateResult>, GateError> {
+    pub(crate) fn ask(&self, run: &mut Run) -> Result<(), GateError> {
         if self.is_empty() {
-            return Ok(Vec::new());
+            return Ok(());
         }
         let baseline = self.baseline.as_ref().map(Run::decode);
         if let Some(baseline) = &baseline {
             // Adds a warning to the run if the baseline was paced in another way.
             run.compare_pacing(baseline);
         }
-        let judged = self
-            .check_same(run, baseline.as_ref())
-            .and_then(|()| gate::results_of_all(&self.gates, run, baseline.as_ref()));
-        gate::store(run, &judged);
-        judged
+        gate::ask(run, &self.gates, baseline)
     }
 }

@@ -140,7 +140,7 @@ pub(crate) const KEY_FLAGS: &[KeyFlag] = &[
     KeyFlag {
         key: "trials",
         value_name: "N|auto",
-        help: "Trials per system, overriding the profile; `auto` continues until the main comparisons are decided",
+        help: "Trials per system, overriding the profile; `auto` continues until the main comparisons and the gates are decided",
         read: trials,
         scope: Scope::Run,
         follows_key: false,
@@ -149,7 +149,7 @@ pub(crate) const KEY_FLAGS: &[KeyFlag] = &[
     KeyFlag {
         key: "budget",
         value_name: "SPAN",
-        help: "Time limit of a run with `auto` trials, once its servers are built [default: the profile's]",
+        help: "Time limit for `auto` trials and for trials that are repeated, once the servers are built [default: the profile's]",
         read: quantity::<Span>,
         scope: Scope::Run,
         follows_key: false,

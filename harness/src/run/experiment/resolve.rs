@@ -10,6 +10,7 @@ use queuebench_harness::profile::{Profile, RateShape, builtin};
 use queuebench_harness::subject::SubjectRequest;
 use queuebench_harness::units::Rate;
 use queuebench_model::AUTO;
+use queuebench_reports::gate::Gate;
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{Axis, label};
 
@@ -311,6 +312,12 @@ impl Request {
             let has_faults =
                 !self.load.faults.is_empty() || self.load.upgrade_to.is_some() || self.has_own_faults();
             reason_for_long_trials = standard::reason_for_long_trials(gates, has_faults);
+            // A gate against a baseline gets trials until it is decided, unless the user has chosen their number.
+            let has_own_trials = self.load.has("trials") || self.profile.is_some() || self.caller.is_some();
+            let is_long = has_faults || self.pipeline.soak.is_some();
+            if gates.gates.iter().any(Gate::needs_baseline) && !has_own_trials && !is_long {
+                profile.trials = Profile::AUTO_TRIALS;
+            }
         }
         // The time budget of the profile `standard` grows with the number of subjects that need a server.
         let brokers = subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();

@@ -12,7 +12,7 @@ pub(super) fn check(played: &Played, found: &mut Findings) {
     for (run, conclusion) in played.points() {
         let passes = |subject: &str, condition: &str| {
             let gate: Gate = format!("{subject}.*.{condition}").parse().unwrap();
-            gate.evaluate(run, None).is_ok_and(|results| results.iter().all(|result| result.holds))
+            gate.evaluate(run, None).is_ok_and(|results| results.iter().all(|verdict| verdict.result.holds))
         };
         for (subject, told) in run.subjects.iter().map(|subject| subject.decode()).zip(&conclusion.subjects) {
             let Some(objective) = &subject.objective else { continue };

@@ -221,12 +221,14 @@ async fn measure(
         return Ok(None);
     };
     let paced_cpu_us = open.harness_cpu.unwrap_or_default().as_secs_f64() * 1e6;
+    let machine = open.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
     let calibration = Calibration {
+        foreign_share: machine.foreign_share,
         offered_per_s: open.offered_per_s.unwrap_or(0.0),
         schedule_lag_p50_us: open.schedule_lag_us.p50,
         schedule_lag_p99_us: open.schedule_lag_us.p99,
         cpu_us_per_message: paced_cpu_us / open.response_us.count.max(1) as f64,
         closed_per_s: Some(closed.achieved_per_s),
     };
-    Ok(Some((calibration, open.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default())))
+    Ok(Some((calibration, machine)))
 }

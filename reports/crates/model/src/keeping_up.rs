@@ -5,7 +5,8 @@
 //! works off an inherited backlog.
 //!
 //! A phase, a curve, an objective, a hold, a gate and a warning all ask [`keeping_up`]. Its evidence is the phase's
-//! [`Timeline`]. A record before 0.1.6 has none, so one is estimated from its windows.
+//! [`Timeline`]. A record before 0.1.6 has none, so one is estimated from its windows. A group, a topic and the time of a
+//! fault have none either, and ask the same rule through [`backlog_grows`].
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -93,6 +94,26 @@ pub struct Moment {
     pub backlog: u64,
 }
 
+/// A short stretch of a load that has no [`Timeline`]. It begins where the one before it ends, or at 0.
+#[derive(Clone, Copy, Debug)]
+pub struct BacklogSlice {
+    pub end_s: f64,
+    /// The messages that were due in it, and their mean wait.
+    pub due: u64,
+    pub mean_wait_s: f64,
+    /// The messages that were due and not yet served at its end.
+    pub backlog: f64,
+}
+
+/// Whether a backlog still grows at the end of the slices. `usual_wait_s` is that of a message which meets none.
+pub fn backlog_grows(slices: &[BacklogSlice], usual_wait_s: f64) -> bool {
+    if slices.is_empty() {
+        return false;
+    }
+    let own_wait_s = Flow::from_slices(slices, usual_wait_s).own_usual_wait_s(0.0, false);
+    rule::growth(&Flow::from_slices(slices, own_wait_s)) == Growth::Lasting
+}
+
 impl KeepingUp {
     /// Whether a backlog grew. A subject that rejects requests does not keep up, but nothing waits for it.
     pub fn fell_behind(&self) -> bool {
@@ -146,12 +167,13 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         None if growth == Growth::None && is_about_speed && !phase.may_hide_backlog(trial) => KeptUp::Yes,
         None => KeptUp::NotDecided,
     };
+    // If every message met a pause of the consumers or a growing backlog, that backlog passes for messages on their way.
+    let knows_usual_wait = is_read && growth != Growth::Lasting;
     let peak_of = |stretch: Range<usize>| BacklogPeak {
         messages: last.largest_backlog(&stretch).0.round() as u64,
-        // Where every message met a pause of the consumers, their backlog passes for messages on their way.
         catch_up_s: last
             .catch_up_s(&stretch, later_flows(trial, phase))
-            .filter(|catch_up_s| is_read || *catch_up_s > 0.0),
+            .filter(|catch_up_s| knows_usual_wait || *catch_up_s > 0.0),
     };
     let largest = peak_of(last.whole());
     let all = KeepingUp {

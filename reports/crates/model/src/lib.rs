@@ -24,8 +24,8 @@ pub mod text;
 mod trial;
 
 pub use keeping_up::{
-    BacklogPeak, FAILED_SHARE_MAX, KeepingUp, KeptUp, Moment, Shortfall, caught_up_at_s,
-    consumers_fell_behind_closed_loop, had_backlog, is_beyond_chance, keeping_up, moments,
+    BacklogPeak, BacklogSlice, FAILED_SHARE_MAX, KeepingUp, KeptUp, Moment, Shortfall, backlog_grows,
+    caught_up_at_s, consumers_fell_behind_closed_loop, had_backlog, is_beyond_chance, keeping_up, moments,
 };
 pub use metric::{Direction, Metric, Unit};
 pub use phase::*;

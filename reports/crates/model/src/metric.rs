@@ -41,17 +41,17 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Acknowledged messages per second; for what consumers got, use `received_per_s`. For a service, a gate on it judges what the service finishes.
+    /// Acknowledged messages per second; for what consumers got, use `received_per_s`. For a service, the messages that it finishes.
     Throughput: "throughput_per_s", "throughput";
     /// Delivered messages per second, summed over the groups.
     Received: "received_per_s", "received";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseP50: "response_p50_us", "response p50";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseP95: "response_p95_us", "response p95";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseP99: "response_p99_us", "response p99";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseP999: "response_p999_us", "response p99.9";
     /// Actual send to acknowledgement.
     ServiceP95: "service_p95_us", "service p95";
@@ -65,7 +65,7 @@ metrics! {
     EndToEndP99: "end_to_end_p99_us", "end to end p99";
     /// Messages rejected.
     Errors: "errors", "errors";
-    /// Messages rejected or with an unknown outcome, as a share of all that completed.
+    /// Messages rejected or with an unknown outcome, as a share of all that completed. For a service, also those without a result.
     ErrorShare: "error_share", "share of errors";
     /// The server's CPU time per acknowledged message, over the whole trial.
     CpuPerMessage: "cpu_us_per_message", "CPU per message";
@@ -96,9 +96,9 @@ metrics! {
     EndToEndP999: "end_to_end_p999_us", "end to end p99.9";
     /// Due time until a consumer has the message. With `[consumer]`, until the attempt that succeeds ends.
     EndToEndMax: "end_to_end_max_us", "end to end max";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseP90: "response_p90_us", "response p90";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
     ResponseMax: "response_max_us", "response max";
     /// Acknowledged messages without a result, as a share of all. Only for a service whose results are read.
     MissingShare: "missing_share", "share of missing results";
@@ -157,6 +157,7 @@ impl Metric {
         }
     }
 
+    /// What the trial recorded. The conclusion makes the figure from that, and counts the failed messages.
     pub fn read(self, provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
         let latency = |of: &Latency, pick: fn(&Latency) -> f64| (of.count > 0).then(|| pick(of));
         match self {
@@ -395,6 +396,15 @@ impl Metric {
     /// For an end-to-end latency, the response time of the same percentile.
     pub fn until_acknowledged(self) -> Option<Self> {
         PERCENTILES.iter().find(|(end_to_end, _)| *end_to_end == self).map(|(_, response)| *response)
+    }
+
+    /// What the metric means for a service, which responds to a message by finishing it.
+    pub fn for_service(self) -> Self {
+        if self == Self::Throughput {
+            return Self::Received;
+        }
+        let pair = PERCENTILES.iter().find(|(_, response)| *response == self);
+        pair.map_or(self, |(end_to_end, _)| *end_to_end)
     }
 
     /// What the metric means for a store or a cluster. An operation ends with its answer, so its time from end to end is

@@ -1,7 +1,7 @@
 //! One system under comparison: its settings, its trials, and what all stages of a run showed of it.
 
 use indexmap::IndexMap;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Fault, Metric, Outcome, Phase, Settings, Trial, format::Recorded};
 
@@ -80,15 +80,34 @@ pub struct StoredObjective {
 /// Metric name (`throughput_per_s`, `response_p95_us`, …) to its median and interval.
 pub type PhaseSummary = IndexMap<String, Interval>;
 
-/// A median over trials.
+/// A median over trials. A percentile that reaches the failed messages is infinite, which a record has as null.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Interval {
     /// Over trials.
+    #[serde(deserialize_with = "number_or_failed")]
     pub median: f64,
     /// Bootstrap, 95 %; null with fewer than three trials.
+    #[serde(default, deserialize_with = "numbers_or_failed")]
     pub ci95: Option<[f64; 2]>,
     /// Number of trials behind it.
     pub trials: u32,
+}
+
+impl Interval {
+    /// `None` if it has failed. It has no interval if some trials have.
+    pub fn as_number(self) -> Option<Self> {
+        let ci95 = self.ci95.filter(|[_, highest]| highest.is_finite());
+        self.median.is_finite().then_some(Self { ci95, ..self })
+    }
+}
+
+fn number_or_failed<'de, D: Deserializer<'de>>(source: D) -> Result<f64, D::Error> {
+    Ok(Option::deserialize(source)?.unwrap_or(f64::INFINITY))
+}
+
+fn numbers_or_failed<'de, D: Deserializer<'de>>(source: D) -> Result<Option<[f64; 2]>, D::Error> {
+    let ends = Option::<[Option<f64>; 2]>::deserialize(source)?;
+    Ok(ends.map(|ends| ends.map(|end| end.unwrap_or(f64::INFINITY))))
 }
 
 /// How a subject was started.
@@ -171,8 +190,23 @@ impl Subject {
         self.trials.iter().flat_map(|trial| &trial.faults)
     }
 
-    /// A metric's summary in a phase; `None` if it was not measured.
+    /// A metric's summary in a phase; `None` if it was not measured, or has failed.
     pub fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
+        self.summarized(phase, metric)?.as_number()
+    }
+
+    /// Whether a percentile reaches the failed messages in the median trial.
+    pub fn has_failed(&self, phase: &str, metric: Metric) -> bool {
+        self.summarized(phase, metric).is_some_and(|figure| figure.median.is_infinite())
+    }
+
+    /// Whether it does so at the upper end of its interval.
+    pub fn has_failed_trials(&self, phase: &str, metric: Metric) -> bool {
+        let interval = self.summarized(phase, metric).and_then(|figure| figure.ci95);
+        interval.is_some_and(|[_, highest]| highest.is_infinite())
+    }
+
+    fn summarized(&self, phase: &str, metric: Metric) -> Option<Interval> {
         self.summary.get(phase)?.get(metric.key()).copied()
     }
 

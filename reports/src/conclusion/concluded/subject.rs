@@ -121,12 +121,20 @@ impl Subject {
         self.measured().median(phase, metric)
     }
 
+    pub(crate) fn has_failed(&self, phase: &str, metric: Metric) -> bool {
+        self.measured().has_failed(phase, metric)
+    }
+
+    pub(crate) fn has_failed_trials(&self, phase: &str, metric: Metric) -> bool {
+        self.measured().has_failed_trials(phase, metric)
+    }
+
     pub(crate) fn row(&self, phase: &str) -> &Row {
         self.table.row(self.measured(), phase)
     }
 
     pub(in crate::conclusion) fn judged(&self, phase: &str, metric: Metric) -> Figure {
-        self.table.figure(self.measured(), phase, metric)
+        self.table.figure(&self.run, self.measured(), phase, metric)
     }
 
     pub(crate) fn consumer_limit_in(&self, phase: &str) -> Option<String> {

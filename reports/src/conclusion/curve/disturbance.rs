@@ -46,7 +46,7 @@ impl Sweep {
             is_metered
                 && run.measured_phases().len() == 1
                 && run.objective().is_none()
-                && run.gates.is_empty()
+                && run.gates().is_empty()
         };
         self.each().all(is_one_step) && self.slices().all(|slice| self.curves(&slice).is_some())
     }

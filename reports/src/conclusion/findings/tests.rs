@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     answer::answer,
-    conclusion::{Conclusion, Ending, gate::Gate, objective::Objective},
+    conclusion::{Conclusion, Ending, objective::Objective},
     record::{Run, Subject, Trial},
     sample,
     statistics::summarize,
@@ -33,7 +33,8 @@ fn kinds(run: &Run) -> Vec<FindingKind> {
 }
 
 fn judge(gate: &str, run: &mut Run, baseline: Option<&Run>) {
-    run.gates = gate.parse::<Gate>().unwrap().evaluate(run, baseline).unwrap();
+    run.asked.clear();
+    crate::gate::add_gate(run, gate, baseline);
 }
 
 #[test]
@@ -107,7 +108,13 @@ fn a_server_that_kept_nothing_has_not_lost_none() {
     assert!(!summary.contains("none lost"), "{summary}");
     assert_eq!(Conclusion::of_record(&run).subjects[0].counts.lost, 0, "the user's load lost nothing");
     judge("nats.delivery.lost == 0", &mut run, None);
-    assert_eq!((run.gates[0].value, run.gates[0].holds), (Some(12.0), false));
+    assert_eq!(
+        (
+            Conclusion::of_record(&run).gates.all[0].result.value,
+            Conclusion::of_record(&run).gates.all[0].result.holds
+        ),
+        (Some(12.0), false)
+    );
 }
 
 #[test]
@@ -185,7 +192,11 @@ fn a_gate_finds_another_version_in_its_baseline_unless_there_are_two() {
     for name in ["nats", "nats@2.11", "new"] {
         let mut run = nats(3, |run| run.subjects[0].name = name.to_owned());
         judge(gate, &mut run, Some(&baseline));
-        assert!(run.gates[0].holds && kinds(&run).is_empty(), "{}", run.gates[0]);
+        assert!(
+            Conclusion::of_record(&run).gates.all[0].result.holds && kinds(&run).is_empty(),
+            "{}",
+            Conclusion::of_record(&run).gates.all[0]
+        );
     }
     baseline.subjects.push(Subject { name: "nats@2.9".to_owned(), ..baseline.subjects[0].clone() });
     let mut run = nats(3, |_| ());
@@ -200,13 +211,18 @@ fn a_gate_that_passes_for_want_of_proof_says_so() {
         let mut run = baseline.clone();
         judge("nats.steady-2k.response_p95_us <= 1.001x baseline", &mut run, Some(&baseline));
         assert_eq!(kinds(&run), [FindingKind::GateUndecided]);
-        assert!(run.gates[0].holds && answer(&run).headline.starts_with("Gate inconclusive: nats.steady-2k"));
+        assert!(
+            Conclusion::of_record(&run).gates.all[0].result.holds
+                && answer(&run).headline.starts_with("Gate inconclusive: nats.steady-2k")
+        );
         let page = crate::render::html(&run, &Default::default()).unwrap();
         assert!(
             !page.contains("</span> passed")
-                && run.gates[0].to_string().contains("only --strict would fail it"),
+                && Conclusion::of_record(&run).gates.all[0]
+                    .to_string()
+                    .contains("only --strict would fail it"),
             "{}",
-            run.gates[0]
+            Conclusion::of_record(&run).gates.all[0]
         );
     }
 }

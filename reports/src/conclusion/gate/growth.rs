@@ -3,11 +3,16 @@
 //! This is the detector of drift with stricter limits, and with levels that span a third of the load. Whatever a service
 //! fills once (pools, buffers, allocator caches) is full by then. Only the last level counts: what came back is no leak.
 
-use queuebench_model::{Gauge, Trial, Window};
+use queuebench_model::{Gauge, Obstacle, Subject, Trial, Window};
 
+use super::GateVerdict;
 use crate::{
-    conclusion::statistics::{Levels, median, step_ranges},
-    record::GateResult,
+    conclusion::{
+        figures::out_of_sight,
+        limit::LimitOutcome,
+        statistics::{Levels, median, step_ranges},
+    },
+    record::{AskedGate, GateResult},
     run::Run,
 };
 
@@ -52,39 +57,59 @@ static KINDS: [Kind; 3] = [
     },
 ];
 
-/// The gauge without which a trial lacks this metric of a result.
-pub(super) fn gauge(metric: &str) -> Option<Gauge> {
-    KINDS.iter().find(|kind| kind.metric == metric)?.gauge
+/// Adds a gate for each resource.
+pub fn ask_about_growth(run: &mut Run) {
+    run.asked.extend(KINDS.iter().map(|kind| AskedGate::new(kind.gate)));
 }
 
-/// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.
-pub fn judge_growth(run: &mut Run) {
-    for subject in &run.subjects {
-        for kind in &KINDS {
-            // The worst of all trials.
-            let growths = subject.trials.iter().map(|trial| growth(trial, kind));
-            let worst = growths.reduce(|a, b| match (a, b) {
-                (Some(a), Some(b)) => Some(if a.0 / a.1 >= b.0 / b.1 { a } else { b }),
-                _ => None,
-            });
-            // A part of the load can show growth, but not that there is none.
-            let worst =
-                worst.flatten().filter(|(grown, allowed)| grown > allowed || subject.cut_round().is_none());
-            let holds = worst.is_some_and(|(grown, allowed)| grown <= allowed);
-            let passed = holds && run.verdicts.gate.as_deref() != Some("failed");
-            run.verdicts.gate = Some(if passed { "passed" } else { "failed" }.to_owned());
-            run.gates.push(GateResult {
-                gate: kind.gate.to_owned(),
-                subject: subject.name.clone(),
-                phase: "trial".to_owned(),
-                metric: kind.metric.to_owned(),
-                value: worst.map(|(grown, _)| grown),
-                limit: worst.map(|(_, allowed)| allowed),
-                holds,
-                baseline: None,
-            });
+/// The verdict for each subject; `None` if `gate` is not about growth.
+pub(super) fn answer(run: &Run, gate: &str) -> Option<Vec<GateVerdict>> {
+    let kind = KINDS.iter().find(|kind| kind.gate == gate)?;
+    Some(run.subjects.iter().map(|subject| verdict(subject, kind)).collect())
+}
+
+/// A resource that could not be observed fails its gate.
+fn verdict(subject: &Subject, kind: &Kind) -> GateVerdict {
+    let growths: Option<Vec<_>> = subject.trials.iter().map(|trial| growth(trial, kind)).collect();
+    let worst = growths.unwrap_or_default().into_iter().max_by(|a, b| (a.0 / a.1).total_cmp(&(b.0 / b.1)));
+    // A part of the load can show growth, but not that there is none.
+    let worst = worst.filter(|(grown, allowed)| grown > allowed || subject.cut_round().is_none());
+    let outcome = match worst {
+        Some((grown, allowed)) if grown <= allowed => LimitOutcome::Passed,
+        Some(_) => LimitOutcome::Failed,
+        None => LimitOutcome::Inconclusive,
+    };
+    let result = GateResult {
+        gate: kind.gate.to_owned(),
+        subject: subject.name.clone(),
+        phase: "trial".to_owned(),
+        metric: kind.metric.to_owned(),
+        value: worst.map(|(grown, _)| grown),
+        limit: worst.map(|(_, allowed)| allowed),
+        holds: outcome == LimitOutcome::Passed,
+        baseline: None,
+    };
+    if worst.is_some() {
+        return GateVerdict::with_result(result, outcome, None);
+    }
+    let not_measured = kind.gauge.and_then(|gauge| why_not_measured(subject, gauge));
+    let note = match not_measured {
+        Some(why) => format!("it was not measured, as {why}; change that, or drop the limit"),
+        None => "the run has no proven figure; mend the cause that its summary names".to_owned(),
+    };
+    GateVerdict { not_measured, ..GateVerdict::with_result(result, outcome, Some(note)) }
+}
+
+fn why_not_measured(subject: &Subject, gauge: Gauge) -> Option<&'static str> {
+    for trial in &subject.trials {
+        if let Some(obstacle) = trial.not_measured.obstacle(gauge) {
+            return Some(Obstacle::words(obstacle));
+        }
+        if !trial.resources.is_subject_observed() {
+            return Some(out_of_sight(subject).words());
         }
     }
+    None
 }
 
 /// The observed and the allowed growth; `None` if the resource was not observed long enough.

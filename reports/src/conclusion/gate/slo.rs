@@ -3,18 +3,11 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Durability, Metric, Phase, Provisioner, Subject, Unit,
+    Metric, Unit,
     condition::{self, Operator, ParseGateError},
 };
 
-use crate::{
-    conclusion::{
-        limit::{Judge, LimitOutcome, Measure, Ruling},
-        table::VerdictTable,
-    },
-    record,
-    run::Run,
-};
+use crate::conclusion::limit::Measure;
 
 /// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,35 +50,6 @@ impl Slo {
             Unit::Messages | Unit::Share => return None,
         };
         (!self.text.ends_with(char::is_alphabetic)).then_some(unit)
-    }
-
-    /// Checks one phase of a trial against the objective.
-    ///
-    /// # Errors
-    /// Why it does not hold, with the figure.
-    pub fn judge(
-        &self,
-        provisioner: Provisioner,
-        trial: &record::Trial,
-        phase: &record::Phase,
-    ) -> Result<(), String> {
-        let (mut trial, phase) = trial.decode_with(phase);
-        let name = phase.name.clone();
-        trial.phases.retain(|other| other.name != name);
-        trial.phases.push(Phase { measured: true, is_left_out: false, ..phase });
-        trial.phases.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
-        let subject =
-            Subject { trials: vec![trial], ..Subject::new("", "", provisioner, Durability::Volatile) };
-        let run = Run { subjects: vec![subject], profile: serde_json::Value::Null.into(), ..Run::default() };
-        let table = VerdictTable::from_run(&run);
-        let judge = Judge::new(&run, &table, &run.subjects[0], &[]);
-        let Ruling { outcome, reading } =
-            judge.rule(&name, Measure::Metric(self.metric), self.operator, self.limit);
-        match outcome {
-            LimitOutcome::Passed => Ok(()),
-            _ if !reading.is_known() => Err(format!("{} was not measured", self.metric.title())),
-            _ => Err(format!("{} is {}", self.metric.title(), reading.words(Some(self.metric.unit())))),
-        }
     }
 
     /// A warning if it points the wrong way.

@@ -1,25 +1,29 @@
 use pretty_assertions::assert_eq;
 
 use super::*;
-use crate::{record::Run, sample};
+use crate::{
+    conclusion::{Conclusion, LimitOutcome, open_limits},
+    record::Run,
+    sample,
+};
 
 fn holds(text: &str) -> bool {
     let (run, _) = sample::run();
-    evaluate_all(&[text.parse().unwrap()], &run, None).unwrap().1
+    text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap().iter().all(|line| line.result.holds)
 }
 
 #[test]
-fn a_gate_compares_a_median_in_any_unit() {
-    let (mut run, _) = sample::run();
-    run.subjects[2].summary["steady-2k"]["response_p95_us"].median = 4_100.0;
+fn a_gate_takes_any_unit() {
+    let (mut run, _) = sample::raw(1);
+    run.subjects[2].trials[0].phases[1].response_us.p95 = 4_100.0;
     let judge = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
     for text in ["< 5ms", "<5000", "<= 4_100us", "> 4000000ns", ">= 0.0041 s", "== 4.1ms", "!= 4.2 ms"] {
         let found = judge(&format!("kafka.steady-2k.response_p95_us {text}"));
         assert_eq!(found.len(), 1, "{text}");
-        assert!(found[0].holds, "{text}");
+        assert!(found[0].result.holds, "{text}");
     }
     let failed = &judge("kafka.steady-2k.response_p95_us < 4ms")[0];
-    assert!(!failed.holds);
+    assert!(!failed.result.holds);
     assert_eq!(
         failed.to_string(),
         "✗ kafka.steady-2k.response_p95_us < 4ms: kafka.steady-2k.response_p95_us is 4.10 ms, and the limit is 4.00 ms"
@@ -34,7 +38,7 @@ fn the_error_share_includes_unknown_outcomes() {
         (phase.errors, phase.unknown, phase.response_us.count) = (1, 2, 97);
     }
     crate::statistics::summarize(&mut run);
-    let holds = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds;
+    let holds = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].result.holds;
     assert!(holds("kafka.steady-2k.error_share == 3%"));
     assert!(!holds("kafka.steady-2k.error_share < 0.03"));
 }
@@ -70,7 +74,7 @@ fn errors_in_one_trial_are_not_hidden_by_other_trials() {
     crate::statistics::summarize(&mut run);
     let phase = run.subjects[1].trials[1].phases[2].name.clone();
     let gate: Gate = format!("*.{phase}.errors == 0").parse().unwrap();
-    assert!(gate.evaluate(&run, None).unwrap().iter().any(|result| !result.holds));
+    assert!(gate.evaluate(&run, None).unwrap().iter().any(|line| !line.result.holds));
 }
 
 #[test]
@@ -80,7 +84,7 @@ fn the_ledger_can_be_gated() {
     run.subjects[1].trials[0].delivery.lost = 3;
     run.subjects[1].trials[2].delivery.lost = 4;
     let found = "nats.delivery.lost <= 6".parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
-    assert_eq!((found[0].value, found[0].holds), (Some(7.0), false));
+    assert_eq!((found[0].result.value, found[0].result.holds), (Some(7.0), false));
 }
 
 /// The sample, with the p95 of nats in its first measured phase multiplied by `times`.
@@ -93,7 +97,7 @@ fn slower(times: f64, trials: u32) -> Run {
     run
 }
 
-fn against(baseline: &Run, run: &Run, gate: &str) -> GateResult {
+fn against(baseline: &Run, run: &Run, gate: &str) -> GateVerdict {
     gate.parse::<Gate>().unwrap().evaluate(run, Some(baseline)).unwrap().remove(0)
 }
 
@@ -103,13 +107,13 @@ const NO_SLOWER: &str = "nats.steady-2k.response_p95_us <= 1.1x baseline";
 fn a_gate_against_a_baseline_fails_only_when_the_interval_excludes_the_bound() {
     let baseline = slower(1.0, 3);
     let same = against(&baseline, &baseline, NO_SLOWER);
-    assert_eq!(same.outcome(), GateOutcome::Holds);
+    assert_eq!(same.outcome, LimitOutcome::Passed);
     assert!(same.to_string().contains("(equal to the baseline"), "{same}");
     let found = against(&baseline, &slower(1.12, 3), NO_SLOWER);
-    assert_eq!(found.outcome(), GateOutcome::Holds, "trials differ by as much: {found}");
+    assert_eq!(found.outcome, LimitOutcome::Tolerated, "trials differ by as much: {found}");
     assert!(found.to_string().starts_with("? "), "it has proved nothing: {found}");
     let found = against(&baseline, &slower(1.5, 3), NO_SLOWER);
-    assert_eq!((found.outcome(), found.holds), (GateOutcome::Broken, false), "{found}");
+    assert_eq!((found.outcome, found.result.holds), (LimitOutcome::Failed, false), "{found}");
     assert!(found.to_string().contains("(50 % higher than the baseline, interval "), "{found}");
     let missing = NO_SLOWER.parse::<Gate>().unwrap().evaluate(&baseline, None).unwrap_err().to_string();
     assert!(missing.ends_with("give one with --baseline RUN"), "{missing}");
@@ -122,17 +126,16 @@ fn a_strict_gate_passes_only_on_proof() {
         gate.evaluate(run, Some(before)).unwrap().remove(0)
     };
     let baseline = slower(1.0, 3);
-    assert!(strict(&baseline, &slower(0.8, 3)).holds);
+    assert!(strict(&baseline, &slower(0.8, 3)).result.holds);
     assert!(!strict(&baseline, &slower(1.5, 3)).to_string().contains("--strict"));
     assert!(
         strict(&slower(1.0, 1), &baseline).to_string().ends_with("three or more; --strict fails it for that")
     );
     let mut run = slower(1.12, 3);
-    run.gates = vec![strict(&baseline, &run)];
-    assert!(
-        !run.gates[0].holds
-            && run.gates[0].to_string().ends_with("may decide it; --strict fails it for that")
-    );
+    let line = strict(&baseline, &run);
+    assert!(!line.result.holds && line.to_string().ends_with("may decide it; --strict fails it for that"));
+    add_gate(&mut run, NO_SLOWER, Some(&baseline));
+    run.asked[0].strict = true;
     let headline = crate::answer::answer(&run).headline;
     assert!(
         headline.starts_with("Gate inconclusive") && headline.contains("--strict fails it"),
@@ -145,9 +148,10 @@ fn more_trials_are_wanted_only_for_a_gate_that_they_may_decide() {
     let gates =
         [NO_SLOWER, "gone.*.p95 <= 1.1x baseline", "p95 < 1s"].map(|text| text.parse::<Gate>().unwrap());
     let open = |times, trials_before| {
-        let [run, before] =
+        let [mut run, before] =
             [slower(times, 3), slower(1.0, trials_before)].map(|run| crate::run::Run::decode(&run));
-        open_results(&gates, &run, &before).len()
+        ask(&mut run, &gates, Some(before)).unwrap_err();
+        open_limits(run).len()
     };
     assert_eq!([open(0.8, 3), open(1.12, 3), open(1.5, 3), open(1.12, 1)], [0, 1, 0, 0]);
 }
@@ -163,18 +167,18 @@ fn the_comparison_page_says_the_same_as_the_gate() {
             let is_meant = (c.subject.as_str(), c.phase.as_str()) == ("nats", "steady-2k");
             is_meant && c.metric == Metric::ResponseP95 && c.verdict == record::ComparisonVerdict::Worse
         });
-        assert_eq!(gate.outcome() == GateOutcome::Broken, is_worse, "{times}: {gate}");
+        assert_eq!(gate.outcome == LimitOutcome::Failed, is_worse, "{times}: {gate}");
     }
 }
 
 #[test]
 fn one_trial_decides_only_large_differences() {
     let (baseline, run) = (slower(1.0, 1), slower(1.5, 1));
-    let outcome = |gate: &str| against(&baseline, &run, gate).outcome();
-    assert_eq!(outcome(NO_SLOWER), GateOutcome::NotEnoughData);
+    let outcome = |gate: &str| against(&baseline, &run, gate).outcome;
+    assert_eq!(outcome(NO_SLOWER), LimitOutcome::Tolerated);
     assert!(against(&baseline, &run, NO_SLOWER).to_string().starts_with("? "));
-    assert_eq!(outcome("nats.steady-2k.response_p95_us > 1000x baseline"), GateOutcome::Broken);
-    assert_eq!(outcome("nats.steady-2k.response_p95_us < 1000x baseline"), GateOutcome::Holds);
+    assert_eq!(outcome("nats.steady-2k.response_p95_us > 1000x baseline"), LimitOutcome::Failed);
+    assert_eq!(outcome("nats.steady-2k.response_p95_us < 1000x baseline"), LimitOutcome::Passed);
 }
 
 #[test]
@@ -230,7 +234,7 @@ fn an_unmeasured_metric_fails_and_an_unknown_name_is_an_error() {
     run.subjects[1].trials.iter_mut().for_each(|trial| trial.resources.subject_observed = false);
     let gate: Gate = "nats.steady-2k.cpu_us_per_message < 1s".parse().unwrap();
     let found = &gate.evaluate(&run, None).unwrap()[0];
-    assert_eq!((found.value, found.holds), (None, false));
+    assert_eq!((found.result.value, found.result.holds), (None, false));
     let error = "natz.steady-2k.errors == 0".parse::<Gate>().unwrap().evaluate(&run, None).unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -360,7 +364,7 @@ fn a_latency_without_the_slowest_messages_can_fail_a_gate_but_not_pass_it() {
     }
     for (limit, has_value) in [("60s", false), ("2x baseline", false), ("1us", true)] {
         let gate: Gate = format!("nats.steady-2k.response_p95_us < {limit}").parse().unwrap();
-        let result = gate.evaluate(&run, Some(&baseline)).unwrap().remove(0);
+        let result = gate.evaluate(&run, Some(&baseline)).unwrap().remove(0).result;
         assert_eq!((result.holds, result.value.is_some()), (false, has_value), "{limit}");
     }
 }
@@ -379,7 +383,7 @@ fn a_gate_reads_the_tail_from_a_record_whose_summary_lacks_it() {
     ] {
         run.subjects[1].summary["steady-2k"].retain(|known, _| known != key);
         let gate: Gate = format!("nats.steady-2k.{name} < 10ms").parse().unwrap();
-        let result = gate.evaluate(&run, None).unwrap().remove(0);
+        let result = gate.evaluate(&run, None).unwrap().remove(0).result;
         assert_eq!((result.value, result.holds), (Some(wanted), name != "max"), "{name}");
         let of_store = format!("{name} < 10ms").parse::<Slo>().unwrap().for_operations();
         assert_eq!(of_store.metric().key(), key.replace("end_to_end", "response"));
@@ -387,19 +391,20 @@ fn a_gate_reads_the_tail_from_a_record_whose_summary_lacks_it() {
 }
 
 #[test]
-fn a_gate_asks_who_kept_up_and_fails_if_that_is_not_decided() {
+fn a_gate_asks_who_kept_up_in_every_trial() {
     let (mut run, _) = sample::raw(2);
     run.subjects[1].trials.iter_mut().for_each(|trial| trial.phases[1].achieved_per_s /= 2.0);
     run.subjects[2].trials[0].phases[1].achieved_per_s /= 2.0;
     crate::statistics::summarize(&mut run);
     let found = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
-    let results =
-        Vec::from_iter(found("*.steady-2k.kept_up == 1").iter().map(|result| (result.value, result.holds)));
-    assert_eq!(results, [(Some(1.0), true), (Some(0.0), false), (None, false), (Some(1.0), true)]);
+    let results = Vec::from_iter(
+        found("*.steady-2k.kept_up == 1").iter().map(|line| (line.result.value, line.result.holds)),
+    );
+    assert_eq!(results, [(Some(1.0), true), (Some(0.0), false), (Some(0.0), false), (Some(1.0), true)]);
     assert_eq!(found("memory.*.kept_up == 1").len(), 2, "the closed phase has no rate to keep up with");
-    run.gates = found("nats.*.kept_up == 1");
+    add_gate(&mut run, "nats.*.kept_up == 1", None);
     let headline = crate::answer::answer(&run).headline;
-    assert!(headline.contains("with “did not keep up” for nats in steady-2k"), "{headline}");
+    assert!(headline.contains("with “did not keep up” in trial 2 for nats in steady-2k"), "{headline}");
     assert!("*.sale.kept_up == 2".parse::<Gate>().unwrap_err().expected.contains("1 or 0"));
 }
 
@@ -412,8 +417,8 @@ fn a_gate_on_growth_says_why_the_memory_of_a_watched_server_was_not_measured() {
         trial.series.windows.iter_mut().for_each(|window| window.subject_rss_bytes = None);
         trial.not_measured.add(Gauge::Memory, Obstacle::System);
     }
-    judge_growth(&mut run);
-    let lines = Vec::from_iter(Explained::all(&run).iter().map(Explained::to_string));
+    ask_about_growth(&mut run);
+    let lines = Vec::from_iter(Conclusion::from_run(run).gates.all.iter().map(GateVerdict::to_string));
     let wanted = "it was not measured, as the operating system does not show it";
     assert!(
         lines.iter().any(|line| line.contains("nats.trial.rss_growth_bytes") && line.contains(wanted)),
@@ -445,11 +450,10 @@ fn a_gate_on_a_cost_that_was_not_measured_fails_and_says_why() {
             "other processes wrote or deleted much on the same disk",
         ),
     ] {
-        let result = gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap().remove(0);
-        let line =
-            Explained::all(&crate::run::Run { gates: vec![result.clone()], ..crate::run::Run::decode(&run) })
-                [0]
-            .to_string();
-        assert!(!result.holds && line.contains(&format!("was not measured, as {why}; ")), "{line}");
+        let line = gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap().remove(0);
+        assert!(
+            !line.result.holds && line.to_string().contains(&format!("was not measured, as {why}; ")),
+            "{line}"
+        );
     }
 }

@@ -39,15 +39,16 @@ impl Measure {
         )
     }
 
-    /// Whether a message counts as served once its request has a response, whatever the consumers get.
-    pub(super) fn ends_at_response(self) -> bool {
-        use Metric::{ErrorShare, Errors, ScheduleLagP99, ServiceP95, Throughput};
-        let Self::Metric(metric) = self else { return false };
-        metric.is_response_time()
-            || matches!(metric, Throughput | ServiceP95 | ScheduleLagP99 | Errors | ErrorShare)
+    /// The metric whose trials and failures count for it. Keeping up is about the backlog.
+    pub(super) fn metric(self) -> Metric {
+        match self {
+            Self::Metric(metric) => metric,
+            Self::KeptUp => Metric::Lag,
+            Self::Count(_) => Metric::Errors,
+        }
     }
 
-    /// Whether the largest figure of the trials counts, in place of their median.
+    /// Whether the figure of a whole run is the largest of its trials, in place of their median.
     pub(super) fn is_largest(self) -> bool {
         let is_extreme = |metric: Metric| metric.quantile() == Some(1.0);
         self.is_count()

@@ -2,11 +2,11 @@
 
 use queuebench_model::{Holding, KeptUp, Phase, Trial, condition::LedgerCount};
 
-use super::{
-    Judge, Reading,
-    of_trial::{FROM_BROKER, LACKS_TRIALS},
+use super::Judge;
+use crate::{
+    conclusion::figures::{FROM_BROKER, LACKS_TRIALS, Reading},
+    run::{Proof, SubjectKind},
 };
-use crate::run::{Proof, SubjectKind};
 
 impl Judge<'_> {
     /// Whether a trial failed or ended early, so that every count is only a lower bound.
@@ -56,8 +56,9 @@ impl Judge<'_> {
             });
         match count {
             LedgerCount::Rejected => {
-                let phases = trials()
-                    .flat_map(|trial| trial.phases.iter().map(|phase| self.failed_requests(trial, phase)));
+                let phases = trials().flat_map(|trial| {
+                    trial.phases.iter().map(|phase| self.figures.failed_requests(trial, phase))
+                });
                 let unanswered: u64 = phases.map(|failures| failures.unanswered).sum();
                 reading.widen(
                     total + unanswered as f64,

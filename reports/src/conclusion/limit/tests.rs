@@ -1,10 +1,10 @@
-use queuebench_model::{Fault, FaultCost, FaultKind, MessagesHit, Metered, Silence, Victim};
+use queuebench_model::{Fault, FaultCost, FaultKind, Latency, MessagesHit, Metered, Phase, Silence, Victim};
 
 use super::LimitOutcome::{self, Failed, Inconclusive, Passed, Tolerated};
 use crate::{
     conclusion::{
         Conclusion, Ending,
-        gate::{self, Explained, Gate},
+        gate::{self, Gate, GateVerdict},
         summarize,
     },
     run::Run,
@@ -15,20 +15,19 @@ mod laws;
 mod world;
 
 /// The line of the first of these gates.
-fn against(baseline: Option<&Run>, run: &Run, gates: &[&str]) -> Explained {
+fn against(baseline: Option<&Run>, run: &Run, gates: &[&str]) -> GateVerdict {
     let gates: Vec<Gate> = gates.iter().map(|text| text.parse().unwrap()).collect();
     let mut run = run.clone();
-    let results = gate::results_of_all(&gates, &run, baseline);
-    gate::store(&mut run, &results);
-    Explained::all(&run).remove(0)
+    gate::ask(&mut run, &gates, baseline.cloned()).unwrap();
+    Conclusion::from_run(run).gates.all.remove(0)
 }
 
-fn gate(run: &Run, gates: &[&str]) -> Explained {
+fn gate(run: &Run, gates: &[&str]) -> GateVerdict {
     against(None, run, gates)
 }
 
 #[track_caller]
-fn assert_line(line: &Explained, outcome: LimitOutcome, words: &str) {
+fn assert_line(line: &GateVerdict, outcome: LimitOutcome, words: &str) {
     assert!(line.outcome == outcome && line.to_string().contains(words), "{:?}: {line}", line.outcome);
     assert_eq!(line.result.holds, outcome <= Tolerated, "{line}");
 }
@@ -139,9 +138,9 @@ fn requests_without_a_response_may_be_errors() {
 }
 
 #[test]
-fn the_median_outvotes_a_slow_trial_but_none_with_failures_or_an_outage() {
+fn every_trial_must_meet_a_limit() {
     let with = |second: Story| run(Kind::Queue, &[healthy(), second, healthy()], None);
-    assert_line(&gate(&with(slow(0.3)), &["p95 < 100ms"]), Passed, "");
+    assert_line(&gate(&with(slow(0.3)), &["p95 < 100ms"]), Failed, "300 ms in trial 2");
     assert_line(&gate(&with(slow(0.3)), &["max < 100ms"]), Failed, "300 ms in trial 2");
     assert_line(&gate(&with(slow(0.3)), &["max < 1s"]), Passed, "300 ms in trial 2");
     assert_line(&gate(&with(healthy().with(20, Fate::Refused)), &["p95 < 100ms"]), Failed, "in trial 2");
@@ -179,28 +178,141 @@ fn outages_add_up_whether_or_not_they_were_found() {
     assert_line(&gate(&run, &["unavailable < 3s"]), Passed, "");
 }
 
-#[test]
-fn a_busy_machine_makes_a_miss_inconclusive_and_fails_no_run_whose_median_passes() {
-    let busy = |stories: &[Story]| {
-        let mut run = run(Kind::Queue, stories, None);
-        let phase = &mut run.subjects[0].trials[0].phases[0];
+/// A run whose user asked for `wanted` trials. The machine stood still for 0.3 s in those at `disturbed`.
+fn asked_for(wanted: usize, kind: Kind, stories: &[Story], disturbed: &[usize]) -> Run {
+    let mut run = run(kind, stories, None);
+    let mut profile = run.profile.as_written.clone();
+    profile["trials"] = wanted.into();
+    run.profile = profile.into();
+    for index in disturbed {
+        let phase = &mut run.subjects[0].trials[*index].phases[0];
         phase.disturbance = Some(Metered { disturbed: true, ..Metered::default() });
         phase.schedule_lag_us.max = 3e5;
-        summarize(&mut run);
-        run
-    };
+        phase.schedule_lag_us.p99 = 3e5;
+    }
+    summarize(&mut run);
+    run
+}
+
+#[test]
+fn a_disturbed_trial_is_set_aside_and_must_be_repeated() {
     let paused = || healthy().with(20, Fate::Served(0.3));
+    let judged = |wanted, kind, stories: &[Story]| {
+        gate(&asked_for(wanted, kind, stories, &[stories.len() / 2]), &["p95 < 100ms"])
+    };
+    let open = judged(3, Kind::Queue, &[healthy(), paused(), healthy()]);
+    assert_line(&open, Inconclusive, "the machine was busy");
+    assert!(open.wants_repeat);
     assert_line(
-        &gate(&busy(&[paused(), healthy(), healthy()]), &["max < 100ms"]),
-        Tolerated,
-        "the machine was busy",
+        &judged(2, Kind::Queue, &[healthy(), paused(), healthy()]),
+        Passed,
+        "it sets aside 1 disturbed trial",
     );
-    assert_line(&gate(&busy(&[paused()]), &["max < 100ms"]), Inconclusive, "the machine was busy");
+    assert!(judged(1, Kind::Queue, &[paused()]).wants_repeat);
+    let of_service = judged(1, Kind::Service, &[paused()]);
+    assert_line(&of_service, Inconclusive, "queuebench sent late");
+    assert!(!of_service.wants_repeat);
+    // The pause explains no more than its own length.
+    let slower = healthy().with(20, Fate::Served(0.45));
+    assert_line(&judged(2, Kind::Queue, &[healthy(), slower, healthy()]), Failed, "450 ms in trial 2");
+}
+
+#[test]
+fn only_a_first_trial_that_alone_missed_is_a_cold_start() {
+    let judged = |stories: &[Story]| gate(&asked_for(3, Kind::Service, stories, &[]), &["p95 < 100ms"]);
+    let open = judged(&[slow(0.3), healthy(), healthy()]);
+    assert_line(&open, Inconclusive, "cold start");
+    assert!(open.wants_repeat);
     assert_line(
-        &gate(&busy(&[healthy().with(20, Fate::Served(0.45)), healthy(), healthy()]), &["max < 100ms"]),
-        Failed,
-        "",
+        &judged(&[slow(0.3), healthy(), healthy(), healthy()]),
+        Passed,
+        "the first trial as a cold start",
     );
+    assert_line(&judged(&[slow(0.3), healthy(), healthy(), slow(0.2)]), Failed, "300 ms in trial 1");
+    assert_line(&judged(&[slow(0.3)]), Failed, "");
+    assert_line(&judged(&[healthy().with(20, Fate::Refused), healthy(), healthy(), healthy()]), Failed, "");
+}
+
+#[test]
+fn two_trials_beyond_the_noise_of_the_baseline_fail_an_undecided_gate() {
+    let service = |took_s: &[f64]| run(Kind::Service, &Vec::from_iter(took_s.iter().map(|s| slow(*s))), None);
+    let judged = |before: &[f64], now: &[f64]| {
+        against(Some(&service(before)), &service(now), &["p95 <= 1.2x baseline"])
+    };
+    let calm = [0.1, 0.102, 0.098, 0.1, 0.101];
+    assert_line(&judged(&calm, &[0.1, 0.1, 1.5, 1.5, 1.5]), Failed, "3 of 5 trials miss it by more than");
+    assert_line(&judged(&calm, &[0.1, 0.1, 0.1, 0.1, 0.2]), Tolerated, "the interval includes the limit");
+    let uneven = [0.1, 0.1, 0.1, 0.15, 0.15];
+    assert_line(&judged(&calm, &uneven), Failed, "2 of 5 trials");
+    assert_line(&judged(&uneven, &uneven), Tolerated, "");
+    // A cold start is no noise.
+    assert_line(&judged(&[0.9, 0.102, 0.098, 0.1, 0.101], &uneven), Failed, "2 of 5 trials");
+}
+
+#[test]
+fn our_own_delay_is_no_regression() {
+    let before = run(Kind::Service, &[healthy(), healthy(), healthy()], None);
+    let paused = healthy().with(100, Fate::Served(0.3));
+    let now = asked_for(3, Kind::Service, &[paused.clone(), paused.clone(), paused], &[0, 1, 2]);
+    assert_line(
+        &against(Some(&before), &now, &["p95 <= 1.2x baseline"]),
+        Inconclusive,
+        "queuebench sent late",
+    );
+}
+
+#[test]
+fn a_topic_that_fails_its_messages_fails_a_limit_on_their_latency() {
+    let mut run = one(Kind::Queue, healthy().with(8, Fate::Refused));
+    assert_line(&gate(&run, &["p95 < 1s"]), Passed, "");
+    let breakdown = serde_json::json!({
+        "until": "answered", "parts": 25, "standing_out": 0, "others_us": Latency::default(),
+        "slowest": [{ "topic": 3, "latency_us": Latency::default(), "largest_backlog": 0, "failed": 8 }],
+    });
+    run.subjects[0].trials[0].phases[0].breakdowns = vec![serde_json::from_value(breakdown).unwrap()];
+    assert_line(&gate(&run, &["p95 < 1s"]), Failed, "topic 3 of 25 failed 8 of its 8 messages");
+    assert_line(&gate(&run, &["p95 < 1s", "error_share < 5%"]), Passed, "");
+}
+
+#[test]
+fn a_long_wait_is_no_outage_and_one_before_the_measured_load_is() {
+    let mut uneven = one(Kind::Jobs, healthy().with(2, Fate::Served(2.0)));
+    assert_line(&gate(&uneven, &["unavailable < 1s"]), Passed, "");
+    uneven.subjects[0].trials[0].phases[0].silence = None;
+    assert_line(&gate(&uneven, &["unavailable < 1s"]), Passed, "");
+
+    let mut run = one(Kind::Queue, healthy());
+    let mut outage = one(Kind::Queue, healthy().with_outage(2.0)).subjects[0].trials[0].outages.remove(0);
+    outage.start_s = -2.5;
+    let trial = &mut run.subjects[0].trials[0];
+    trial.phases.insert(0, Phase { name: "warmup".to_owned(), start_s: -3.0, ..Phase::default() });
+    trial.outages.push(outage);
+    assert_line(&gate(&run, &["unavailable < 1s"]), Failed, "2.00 s");
+}
+
+#[test]
+fn the_errors_of_a_service_include_its_missing_results() {
+    let mut run = one(Kind::Service, healthy());
+    let trial = &mut run.subjects[0].trials[0];
+    trial.phases[0].end_to_end_us.count -= 4;
+    trial.delivery.lost = 4;
+    assert_line(&gate(&run, &["error_share < 1%"]), Failed, "2.00 %");
+    assert_line(&gate(&run, &["max < 1s", "error_share < 5%"]), Passed, "leaves out 4 messages");
+    assert_line(
+        &gate(&one(Kind::WatchedService, healthy()), &["error_share < 1%"]),
+        Inconclusive,
+        "--results",
+    );
+}
+
+#[test]
+fn a_gate_that_does_not_fit_still_fails_after_one_that_passes() {
+    let mut record = one(Kind::Queue, healthy()).encode();
+    let mut ask = |text: &str| {
+        let _ = record.revise(|run| gate::ask(run, &[text.parse().unwrap()], None));
+        record.verdicts.gate.clone().unwrap()
+    };
+    assert_eq!(["lost == 0", "other.*.p95 < 1s", "lost == 0"].map(&mut ask), ["passed", "failed", "failed"]);
 }
 
 #[test]
@@ -231,7 +343,7 @@ fn the_throughput_of_a_service_is_what_it_finishes() {
 }
 
 #[test]
-fn a_figure_that_only_some_trials_have_must_pass_whatever_the_others_had() {
+fn a_trial_without_the_figure_leaves_a_limit_inconclusive() {
     let lacking = |trials: usize| {
         let mut run = run(Kind::Queue, &[healthy(), healthy(), healthy()], None);
         for trial in &mut run.subjects[0].trials[..trials] {
@@ -239,8 +351,8 @@ fn a_figure_that_only_some_trials_have_must_pass_whatever_the_others_had() {
         }
         gate(&run, &["disk_bytes_per_message < 1kB"])
     };
-    assert_line(&lacking(1), Passed, "");
-    assert_line(&lacking(2), Inconclusive, "only 1 of 3 trials have it");
+    assert_line(&lacking(0), Passed, "");
+    assert_line(&lacking(1), Inconclusive, "not known in trial 1");
 
     let mut run = one(Kind::Queue, healthy());
     run.subjects[0].stages.failed_rounds = 2;
@@ -275,10 +387,9 @@ fn a_baseline_hides_neither_failures_nor_an_outage_and_its_own_range_counts() {
 #[test]
 fn a_run_that_measured_nothing_is_no_regression() {
     let ending = |mut run: Run| {
-        let results = gate::results_of_all(&["p95 < 1s".parse().unwrap()], &run, None);
-        gate::store(&mut run, &results);
-        assert_eq!(run.verdicts.gate.as_deref(), Some("failed"));
-        Conclusion::from_run(&run).ending
+        gate::ask(&mut run, &["p95 < 1s".parse().unwrap()], None).unwrap();
+        assert_eq!(crate::record::Run::from_finished(run.clone()).verdicts.gate.as_deref(), Some("failed"));
+        Conclusion::from_run(run).ending
     };
     assert_eq!(ending(one(Kind::Queue, healthy().with(200, Fate::Unanswered))), Ending::NotVerified);
     assert_eq!(ending(run(Kind::Queue, &[], None)), Ending::NotVerified);

@@ -5,14 +5,15 @@
 
 use queuebench_model::{HoldResult, Metric, Model, Shortfall, Subject, Trial, Unit};
 
-use super::{Assessment, Miss, Objective, Verdict};
+use super::{Miss, Objective, ObjectiveVerdict, Verdict};
 use crate::{
     conclusion::{
         consumers,
+        figures::Figures,
         gate::Slo,
         how_cut,
-        limit::{Judge, LimitOutcome, Measure, Ruling},
-        statistics::Vote,
+        limit::{Judge, LimitOutcome, LimitVerdict, Measure, applies},
+        statistics::{acknowledged_per_s, measured_as},
         table::{Row, VerdictTable},
     },
     run::{Run, SubjectKind, WarningCode},
@@ -20,23 +21,23 @@ use crate::{
 };
 
 /// One condition in one phase.
-pub(super) struct Ruled<'o> {
+pub(super) struct Check<'o> {
     pub(super) condition: &'o Slo,
     pub(super) phase: &'o String,
     /// What the condition's metric means for the subject.
     pub(super) metric: Metric,
-    pub(super) ruling: Ruling,
+    pub(super) verdict: LimitVerdict,
 }
 
-impl Ruled<'_> {
+impl Check<'_> {
     /// Why it did not pass.
     fn reason(&self) -> String {
-        let figure = format!("{} is {}", self.metric.title(), self.ruling.figure(Some(self.metric.unit())));
-        self.ruling.reason().into_iter().fold(figure, |figure, reason| format!("{figure}: {reason}"))
+        let figure = format!("{} is {}", self.metric.title(), self.verdict.figure(Some(self.metric.unit())));
+        self.verdict.reason().into_iter().fold(figure, |figure, reason| format!("{figure}: {reason}"))
     }
 }
 
-impl Assessment {
+impl ObjectiveVerdict {
     fn with_reason(verdict: Verdict, reason: String) -> Self {
         Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
     }
@@ -58,7 +59,7 @@ impl Objective {
         table: &VerdictTable,
         subject: &Subject,
         phases: &[String],
-    ) -> Assessment {
+    ) -> ObjectiveVerdict {
         let short = self.verdict_of_trials(run, table, subject, phases);
         // A hold that missed has shown enough, even if its delivery is not verified.
         let decides = |last: &HoldResult| {
@@ -72,14 +73,14 @@ impl Objective {
         let but = match verdict {
             Verdict::Met => return short,
             Verdict::CutShort => {
-                return Assessment::with_reason(
+                return ObjectiveVerdict::with_reason(
                     verdict,
                     format!("it passed short trials, but its {}", how_cut(&last)),
                 );
             }
             // Only 0.1.2 ended on such a hold, when it was interrupted.
             _ if last.rate_per_s > Some(self.rate_per_s) && run.partial => {
-                return Assessment::with_reason(
+                return ObjectiveVerdict::with_reason(
                     Verdict::CutShort,
                     "the run ended before its soak test at this rate".to_owned(),
                 );
@@ -88,7 +89,7 @@ impl Objective {
             Verdict::NotJudged => format!("its soak test of {length} proves nothing"),
         };
         let reason = last.reasons.first().cloned().unwrap_or_default();
-        Assessment {
+        ObjectiveVerdict {
             verdict,
             reasons: [vec![format!("it passed short trials, but {but}")], last.reasons].concat(),
             miss: Miss { place: Some("in its soak test".to_owned()), conditions: last.missed, reason },
@@ -109,15 +110,21 @@ impl Objective {
     }
 
     /// Each condition in each phase that it applies to. A lighter phase than the first cannot reach a least rate.
-    pub(super) fn rulings<'o>(&'o self, judge: &Judge<'_>, phases: &'o [String]) -> Vec<Ruled<'o>> {
+    pub(super) fn checks<'o>(
+        &'o self,
+        run: &Run,
+        subject: &Subject,
+        judge: &Judge<'_>,
+        phases: &'o [String],
+    ) -> Vec<Check<'o>> {
         let mut all = Vec::new();
         for condition in &self.conditions {
-            let metric = judge.meaning(condition.metric());
+            let metric = judge.figures.meaning(condition.metric());
             let measure = Measure::Metric(metric);
             let phases = if metric.unit() == Unit::PerSecond { &phases[..1] } else { phases };
-            for phase in phases.iter().filter(|phase| judge.applies(phase, measure)) {
-                let ruling = judge.rule(phase, measure, condition.operator(), condition.limit());
-                all.push(Ruled { condition, phase, metric, ruling });
+            for phase in phases.iter().filter(|phase| applies(run, subject, phase, measure)) {
+                let verdict = judge.rule(phase, measure, condition.operator(), condition.limit());
+                all.push(Check { condition, phase, metric, verdict });
             }
         }
         all
@@ -129,23 +136,23 @@ impl Objective {
         table: &VerdictTable,
         subject: &Subject,
         phases: &[String],
-    ) -> Assessment {
+    ) -> ObjectiveVerdict {
         if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
-            return Assessment::with_reason(verdict, reason);
+            return ObjectiveVerdict::with_reason(verdict, reason);
         }
         let judge = self.judge_of(run, table, subject);
-        let rulings = self.rulings(&judge, phases);
+        let checks = self.checks(run, subject, &judge, phases);
         let mut reasons = Vec::new();
         let mut miss = None;
         for phase in phases {
             let row = table.row(subject, phase);
             let with = |is_wanted: fn(LimitOutcome) -> bool| {
-                rulings.iter().filter(move |ruled| ruled.phase == phase && is_wanted(ruled.ruling.outcome))
+                checks.iter().filter(move |check| check.phase == phase && is_wanted(check.verdict.outcome))
             };
             let failed = with(|outcome| outcome == LimitOutcome::Failed);
-            let conditions = Vec::from_iter(failed.clone().map(|ruled| ruled.condition.words()));
-            let mut found = Vec::from_iter(failed.map(Ruled::reason));
-            found.extend(self.shortfalls(run, subject, row, phase));
+            let conditions = Vec::from_iter(failed.clone().map(|check| check.condition.words()));
+            let mut found = Vec::from_iter(failed.map(Check::reason));
+            found.extend(self.shortfalls(run, subject, &judge.figures, row, phase));
             if let Some(reason) = found.first().cloned() {
                 let cause = consumers::consumer_limit(run, table, subject)
                     .or_else(|| self.where_time_goes(subject, phase));
@@ -163,7 +170,7 @@ impl Objective {
             }
             let inconclusive =
                 with(|outcome| matches!(outcome, LimitOutcome::Tolerated | LimitOutcome::Inconclusive));
-            found.extend(inconclusive.map(Ruled::reason).filter(|_| subject.cut_round().is_none()));
+            found.extend(inconclusive.map(Check::reason).filter(|_| subject.cut_round().is_none()));
             if phases.len() > 1
                 && let Some(first) = found.first_mut()
             {
@@ -171,12 +178,13 @@ impl Objective {
             }
             reasons.extend(found);
         }
-        if let Some(cause) = subject.cut_round() {
-            // Whole trials show a miss, if they are enough to decide the median.
-            if miss.is_none() || !Vote::among(&subject.trials, |trial| trial.cut_short.is_none()).is_most() {
-                reasons.insert(0, cause);
-                return Assessment { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
-            }
+        // Only whole trials show that it does not carry the load.
+        let has_whole_trial = subject.trials.iter().any(|trial| trial.cut_short.is_none());
+        if let Some(cause) = subject.cut_round()
+            && (miss.is_none() || !has_whole_trial)
+        {
+            reasons.insert(0, cause);
+            return ObjectiveVerdict { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
         }
         reasons.extend(subject.not_verified().map(|cause| format!("it is not verified ({cause})")));
         let verdict = match miss {
@@ -184,7 +192,7 @@ impl Objective {
             None if reasons.is_empty() => Verdict::Met,
             None => Verdict::NotJudged,
         };
-        Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
+        ObjectiveVerdict { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
     fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
@@ -218,27 +226,37 @@ impl Objective {
     }
 
     /// The ways in which the subject did not carry the whole load of a phase.
-    fn shortfalls(&self, run: &Run, subject: &Subject, row: &Row, phase: &str) -> Vec<String> {
+    fn shortfalls(
+        &self,
+        run: &Run,
+        subject: &Subject,
+        figures: &Figures<'_>,
+        row: &Row,
+        phase: &str,
+    ) -> Vec<String> {
         let mut found = Vec::new();
         let median = |metric| subject.median(phase, metric).unwrap_or_default();
-        let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
-        let failed = row.failed;
-        // `errors` counts only rejections, so a limit on it allows no request to go without an answer.
-        let (rejected, others) = match (limits(&[Metric::ErrorShare]), limits(&[Metric::Errors])) {
-            (true, _) => (0.0, 0.0),
-            (false, true) => (0.0, failed.unanswered),
-            (false, false) => (failed.rejected, failed.all),
-        };
-        if rejected > 0.0 {
-            found.push(format!("it did not accept {} of the requests", Scale::alone(Unit::Share, rejected)));
-        } else if others > 0.0 {
-            found.push(format!("{} of the requests got no answer", Scale::alone(Unit::Share, others)));
+        let (mut refused, mut unanswered, mut ended) = (0, 0, 0);
+        for (trial, measured) in measured_as(subject, phase) {
+            let (refused_here, unanswered_here) = figures.requests_not_carried(trial, measured);
+            refused += refused_here;
+            unanswered += unanswered_here;
+            ended += measured.ended();
+        }
+        let share = |count: u64| Scale::alone(Unit::Share, count as f64 / ended as f64);
+        if refused > 0 {
+            found.push(format!("it did not accept {} of the requests", share(refused)));
+        } else if unanswered > 0 {
+            found.push(format!("{} of the requests got no answer", share(unanswered)));
         }
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.
         let may_queue = run.rate_varies(phase)
             && self.conditions.iter().any(|condition| condition.metric().is_end_to_end());
         if row.lasting_backlog == Some(Shortfall::Producers) {
-            found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
+            found.push(format!(
+                "it acknowledged only {}/s",
+                rate(acknowledged_per_s(subject, phase).unwrap_or_default())
+            ));
         } else if !may_queue && row.lasting_backlog.is_some() {
             let each = median(Metric::Received) / run.profile.consumer_groups as f64;
             let who = SubjectKind::from_subject(subject).terms.finished;

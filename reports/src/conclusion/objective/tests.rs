@@ -64,7 +64,7 @@ fn the_answer_names_who_meets_it_and_why_another_does_not() {
         answer.headline,
         "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it. No message was lost."
     );
-    let why = "kafka misses the objective: end to end p99 is 210 ms; most of the time passes after the acknowledgement";
+    let why = "kafka misses the objective: end to end p99 is 410 ms in trial 3; most of the time passes after the acknowledgement";
     assert!(answer.details[0].starts_with(why), "{answer:?}");
 }
 
@@ -324,8 +324,7 @@ fn uncertain(us: u64) -> Clocks {
 #[test]
 fn only_a_limit_within_the_uncertainty_of_the_clocks_is_not_judged() {
     let far = Clocks { is_through_runner: true, ..uncertain(103_000) };
-    let why =
-        "between 51.0 ms and 257 ms: the shards' clocks are known only within ±103 ms; let the shards reach";
+    let why = "between 51.0 ms and 257 ms in trial 1: the shards' clocks are known only within ±103 ms; let the shards reach";
     assert_kafka(Verdict::NotJudged, why, with_clocks(154e3, far));
     // Every corrected latency was below zero.
     assert_kafka(Verdict::NotJudged, "is at most 103 ms", with_clocks(0.001, far));
@@ -351,12 +350,12 @@ fn a_gate_within_the_uncertainty_of_the_clocks_has_no_value() {
         gate.evaluate(&now, baseline).unwrap().remove(0)
     };
     let found = ["< 500us", "< 50ms", "< 150ms", "< 210ms"].map(|gate| judge(gate, None));
-    let found = found.map(|result| (result.holds, result.value.is_some()));
+    let found = found.map(|line| (line.result.holds, line.result.value.is_some()));
     assert_eq!(found, [(false, true), (false, false), (false, false), (true, true)]);
     // The figure is ten times the baseline's, and the truth may be a tenth of it.
     let found =
         ["< 0.05x", "< 2x", "< 15x", "< 30x"].map(|gate| judge(&format!("{gate} baseline"), Some(&exact)));
-    let found = found.map(|result| (result.holds, result.value.is_some()));
+    let found = found.map(|line| (line.result.holds, line.result.value.is_some()));
     assert_eq!(found, [(false, true), (false, false), (false, false), (true, true)]);
 }
 

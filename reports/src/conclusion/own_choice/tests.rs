@@ -83,8 +83,7 @@ fn a_figure_that_is_mostly_our_wait_is_named_although_the_lead_stays() {
 fn a_wait_is_named_beside_a_limit_only_if_it_broke_that() {
     for (limit, is_named) in [("400ms", true), ("300ms", false), ("500ms", false)] {
         let mut run = pair([[170.0, 0.0], [460.0, 100.0]]);
-        let gate: crate::gate::Gate = format!("kafka.steady-2k.p95 < {limit}").parse().unwrap();
-        run.gates = gate.evaluate(&run, None).unwrap();
+        crate::gate::add_gate(&mut run, &format!("kafka.steady-2k.p95 < {limit}"), None);
         assert_eq!(
             first_caveat(&run).contains("Wait inside queuebench"),
             is_named,

@@ -18,6 +18,9 @@ const ATTEMPTS: usize = 3;
 /// A phase is heavily disturbed if a signal exceeds this share.
 const HEAVY_SHARE: f64 = 0.15;
 
+/// The machine was busy before the load if other processes used more than this share of its cores.
+const BUSY_BEFORE_SHARE: f64 = 0.25;
+
 /// A subject's trials of one phase.
 #[derive(Clone, Copy)]
 struct Tally {
@@ -114,6 +117,27 @@ pub(crate) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bo
         }
     }
     pairs
+}
+
+/// Warns of other work that the calibration saw, if the trials could not tell it from the work of a subject.
+pub(crate) fn describe_unmetered_work(run: &Run) -> Option<String> {
+    let share = run.calibration?.foreign_share.filter(|share| *share > BUSY_BEFORE_SHARE)?;
+    let is_unmetered =
+        |phase: &Phase| phase.disturbance.as_ref().is_some_and(|it| it.whole.foreign_share.is_none());
+    let mut names = Vec::new();
+    for subject in &run.subjects {
+        if subject.phases().any(is_unmetered) {
+            names.push(subject.name.as_str());
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "Other processes used {:.0} % of the CPU before the load. During the load the run cannot tell them from {}, so they may have worsened the figures.",
+        share * 100.0,
+        and(&names)
+    ))
 }
 
 /// Says how many trials were disturbed, by what, and what follows for the figures; `None` if all were calm.

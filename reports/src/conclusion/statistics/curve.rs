@@ -1,8 +1,8 @@
 //! A subject's curve: its steps gathered by rate, and where it ends.
 
-use queuebench_model::{CurveRecord, Interval, RateStep, StepLimit, TRIALS_MIN};
+use queuebench_model::{CurveRecord, Interval, KeptUp, RateStep, StepLimit, TRIALS_MIN};
 
-use super::{Vote, median};
+use super::{Vote, kept_up_in_most, median};
 use crate::text::bounds;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -90,9 +90,9 @@ impl Curve {
         self.last_kept()?.check
     }
 
-    /// Leaves out the rates at which no trial showed whether the subject keeps up.
+    /// Leaves out the rates at which the trials do not show whether the subject keeps up.
     pub(crate) fn decided(mut self) -> Self {
-        self.points.retain(|point| point.decided_trials() > 0);
+        self.points.retain(|point| point.verdict() != KeptUp::NotDecided);
         self
     }
 
@@ -164,9 +164,12 @@ impl CurvePoint {
         self.judged().iter().filter(|step| !step.undecided).count()
     }
 
-    /// Whether most of the trials did that are decided.
+    fn verdict(&self) -> KeptUp {
+        kept_up_in_most(&Vec::from_iter(self.judged().iter().map(RateStep::verdict)))
+    }
+
     pub fn kept_up(&self) -> bool {
-        Vote::new(self.kept_trials(), self.decided_trials()).is_most()
+        self.verdict() == KeptUp::Yes
     }
 
     /// Whether the harness could not do this rate. The point then says nothing about the subject.
@@ -192,16 +195,13 @@ impl CurvePoint {
         median(&Vec::from_iter(self.judged().iter().map(figure))).unwrap_or_default()
     }
 
-    /// With the range of the trials. `None` if no message arrived in most of them.
+    /// With the range of the trials. `None` if it has failed, or no message arrived, in most of them.
     pub(crate) fn p95_us(&self) -> Option<Interval> {
         let median = self.median(|step| step.p95_us);
         let (low, high) = bounds(self.judged().iter().map(|step| step.p95_us));
         let ci95 = (self.judged().len() >= TRIALS_MIN).then_some([low, high]);
-        (median > 0.0).then(|| Interval {
-            median,
-            ci95,
-            trials: self.judged().len().try_into().unwrap_or(u32::MAX),
-        })
+        let trials = self.judged().len().try_into().unwrap_or(u32::MAX);
+        Interval { median, ci95, trials }.as_number().filter(|_| median > 0.0)
     }
 }
 
@@ -299,8 +299,9 @@ mod tests {
     }
 
     #[test]
-    fn an_undecided_trial_counts_for_neither_side() {
-        assert_eq!(curve(&[(10.0, "uuk"), (20.0, "uuu"), (30.0, "ubu")]).end_per_s(), Some([10.0, 30.0]));
+    fn a_rate_counts_only_if_most_of_all_its_trials_agree() {
+        let rates = [(10.0, "kuk"), (15.0, "uuk"), (20.0, "uuu"), (25.0, "ubu"), (30.0, "bbu")];
+        assert_eq!(curve(&rates).end_per_s(), Some([10.0, 30.0]));
     }
 
     #[test]

@@ -2,10 +2,11 @@
 //!
 //! A hold is a run of its own. Its parent keeps what the answer needs, so that it renders without the hold's folder.
 
+use indexmap::IndexMap;
 use queuebench_model::{Hold, KeptUp, LoadVerdict, Metric, Subject, Trial};
 
 use crate::{
-    conclusion::{statistics::drift::trend_of, table::keeping_up_in_trial},
+    conclusion::{figures::Figures, statistics::drift::trend_of, table::keeping_up_in_trial},
     run::Run,
 };
 
@@ -21,13 +22,21 @@ pub fn attach(run: &mut Run, hold: &Run) {
 fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
     let trial = subject.trials.last()?;
     let phase = trial.phases.iter().rfind(|phase| phase.measured)?;
-    let figure = |metric: Metric| {
-        let value = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite())?;
-        Some((metric.key().to_owned(), value))
-    };
     let mut trend = trend_of(hold, subject, trial, phase);
     // A part of a hold can show drift or a backlog, but not that there is none. It has no figures for the tables either.
     let is_whole = trial.cut_short.is_none();
+    let reader = Figures::new(hold, subject);
+    let mut figures = IndexMap::new();
+    let mut failed = Vec::new();
+    for metric in Metric::all() {
+        match reader.value(trial, phase, metric) {
+            Some(value) if is_whole && value.is_finite() => {
+                figures.insert(metric.key().to_owned(), value);
+            }
+            Some(_) if is_whole => failed.push(metric.key().to_owned()),
+            _ => {}
+        }
+    }
     trend.drift.take_if(|found| !is_whole && found.is_empty());
     let keeping_up = keeping_up_in_trial(hold, trial, phase);
     let proven = |kept_up| if is_whole || kept_up == KeptUp::No { kept_up } else { KeptUp::NotDecided };
@@ -38,7 +47,8 @@ fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
         shortfall: keeping_up.and_then(|found| found.shortfall),
         offered_per_s: phase.offered_per_s,
         disturbed: phase.is_disturbed(),
-        figures: Metric::all().filter(|_| is_whole).filter_map(figure).collect(),
+        figures,
+        failed,
         trial: Some(without_series(subject, trial).into()),
         trend,
     })

@@ -1,7 +1,8 @@
 //! Describes the load of a phase, and the figures that a user gets of it.
 
-use queuebench_model::{Metric, Model};
+use queuebench_model::{Metric, Model, Subject};
 
+use super::median;
 use crate::{
     run::{Counted, Run},
     text::rate,
@@ -46,10 +47,17 @@ fn reaches_consumers(run: &Run, phase: &str, metric: Metric) -> bool {
 }
 
 pub(crate) fn is_measured(run: &Run, phase: &str, metric: Metric) -> bool {
-    run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some())
+    run.subjects
+        .iter()
+        .any(|subject| subject.figure(phase, metric).is_some() || subject.has_failed(phase, metric))
 }
 
 /// How many consumer groups read in a phase; `None` if nothing does.
 pub(crate) fn reading_groups(run: &Run, phase: &str) -> Option<u64> {
     (run.counted() == Counted::Messages && run.consumes_in(phase)).then_some(run.profile.consumer_groups)
+}
+
+/// What a queue, or the broker of a service, acknowledged in the median trial.
+pub(crate) fn acknowledged_per_s(subject: &Subject, phase: &str) -> Option<f64> {
+    median(&Vec::from_iter(subject.counted(phase).map(|(_, phase)| phase.achieved_per_s)))
 }

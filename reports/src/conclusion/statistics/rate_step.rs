@@ -6,15 +6,18 @@ use queuebench_model::{
 
 /// `groups` counts the consumer groups, and is `None` if nothing is consumed. `None` for a closed phase.
 pub fn rate_step(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<RateStep> {
-    let latency = if groups.is_some() { phase.end_to_end_us } else { phase.response_us };
+    let percentile_us = |metric: Metric| {
+        let metric = if groups.is_some() { metric } else { metric.for_operations() };
+        percentile_of_all_us(phase, metric, groups.unwrap_or(1)).unwrap_or_default()
+    };
     let found = keeping_up(trial, phase, groups)?;
     let mut step = RateStep {
         offered_per_s: phase.offered_per_s?,
         delivered_per_s: found.delivered_per_s,
         length_s: phase.length_s(),
-        p50_us: latency.p50,
-        p95_us: latency.p95,
-        p99_us: latency.p99,
+        p50_us: percentile_us(Metric::EndToEndP50),
+        p95_us: percentile_us(Metric::EndToEndP95),
+        p99_us: percentile_us(Metric::EndToEndP99),
         schedule_lag_p95_us: phase.schedule_lag_us.p95,
         own_wait: phase.own_waits.within(if groups.is_some() {
             Metric::EndToEndP95
@@ -28,6 +31,17 @@ pub fn rate_step(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<Ra
     };
     step.limited_by = limit(phase, &step);
     Some(step)
+}
+
+/// A request that failed is slower than all others, for each of the `groups`.
+fn percentile_of_all_us(phase: &Phase, metric: Metric, groups: u64) -> Option<f64> {
+    let latencies = metric.latencies(phase)?;
+    let failed = (phase.errors + phase.unknown) * groups;
+    // A request that timed out has a response time too.
+    let served =
+        latencies.count().saturating_sub(if metric.is_response_time() { phase.timed_out } else { 0 });
+    let [lowest_us, _] = latencies.at(metric.quantile()?, served, failed);
+    Some(lowest_us)
 }
 
 fn limit(phase: &Phase, step: &RateStep) -> Option<StepLimit> {
@@ -48,6 +62,17 @@ mod tests {
     use queuebench_model::{CoreUse, Disturbance, Metered};
 
     use super::*;
+
+    #[test]
+    fn a_percentile_that_reaches_the_rejected_messages_has_failed_also_in_a_record() {
+        let mut trial = crate::sample::raw(1).0.subjects[1].trials[0].decode();
+        let healthy = rate_step(&trial, &trial.phases[1], Some(1)).unwrap();
+        assert_eq!(healthy.p95_us, trial.phases[1].end_to_end_us.p95);
+        trial.phases[1].errors = trial.phases[1].end_to_end_us.count / 10;
+        let step = rate_step(&trial, &trial.phases[1], Some(1)).unwrap();
+        assert_eq!([step.p50_us, step.p95_us].map(f64::is_finite), [true, false]);
+        assert_eq!(serde_json::from_value::<RateStep>(serde_json::json!(step)).unwrap(), step);
+    }
 
     #[test]
     fn a_thread_without_time_is_our_limit_also_on_a_full_machine() {

@@ -34,7 +34,7 @@ pub(crate) fn pooled(
     histograms.merged_where(&subject.name, phase, kind, &|round| rounds.contains(&round))
 }
 
-/// Warns of each subject whose medians hide stalls on a calm machine. The run's statistics must be filled in.
+/// Warns of each subject whose medians hide stalls on a calm machine.
 pub fn add_stall_warnings(run: &mut Run, histograms: &Histograms) {
     let mut phases = run.measured_phases();
     phases.retain(|phase| calm::is_calm(run, phase));

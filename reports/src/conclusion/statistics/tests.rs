@@ -4,7 +4,6 @@ use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
 
 use super::*;
 use crate::{
-    conclusion::RunComparison,
     record::{self, Comparison, ComparisonVerdict, Run},
     run::WarningCode,
     sample,
@@ -95,25 +94,24 @@ fn a_latency_that_leaves_out_rejected_messages_wins_in_no_comparison() {
         run
     };
     let sound = with_p95(&[100.0; 3], &[100.0; 3]);
-    for (p95, in_rounds, across_runs) in [
-        (10.0, ComparisonVerdict::NotEnoughData, ComparisonVerdict::NotEnoughData),
-        (1_000.0, ComparisonVerdict::Better, ComparisonVerdict::Worse),
-    ] {
-        let run = rejecting(&[p95; 3]);
-        let of_pair = p95_of_pair(&run);
-        assert_eq!(of_pair.verdict, in_rounds, "nats against kafka");
-        let changes = crate::entry::compare_runs(&sound, &run);
-        let is_meant = |change: &&RunComparison| {
-            change.subject == "kafka"
-                && change.phase == of_pair.phase
-                && change.metric.key() == of_pair.metric
-        };
-        assert_eq!(
-            changes.iter().find(is_meant).unwrap().verdict,
-            across_runs,
-            "kafka against its sound run"
-        );
+    let run = rejecting(&[10.0; 3]);
+    let is_of_p95 = |metric: &str| metric.contains("p95");
+    assert!(!run.comparisons.iter().any(|pair| pair.b == "kafka" && is_of_p95(&pair.metric)));
+    let changes = crate::entry::compare_runs(&sound, &run);
+    assert!(!changes.iter().any(|change| change.subject == "kafka" && is_of_p95(change.metric.key())));
+    let compared = crate::comparison::markdown_with_baseline(&run, &sound);
+    assert!(compared.contains("kafka fails too much of the load"), "{compared}");
+
+    // Nor does it win if all its refusals fall into one trial.
+    let mut run = with_p95(&[100.0; 3], &[10.0; 3]);
+    for phase in
+        &mut run.subjects.iter_mut().find(|subject| subject.name == "kafka").unwrap().trials[1].phases
+    {
+        phase.errors = 20 * phase.response_us.count;
     }
+    summarize(&mut run);
+    assert_eq!(p95_of_pair(&run).verdict, ComparisonVerdict::NotEnoughData);
+    assert!(crate::terminal::summary_within(&run, None, 300).contains("failed in some trials"));
 }
 
 #[test]

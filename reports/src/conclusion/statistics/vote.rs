@@ -1,6 +1,6 @@
 //! Counts the votes of a subject's trials.
 
-use queuebench_model::{Phase, Subject, Trial};
+use queuebench_model::{KeptUp, Phase, Subject, Trial};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Vote {
@@ -40,4 +40,14 @@ impl Vote {
     pub(crate) fn is_half(self) -> bool {
         self.yes * 2 >= self.all.max(1)
     }
+}
+
+/// Whether a subject kept up with a phase, or with a rate of its curve: more than half of all its trials must agree.
+pub(crate) fn kept_up_in_most(trials: &[KeptUp]) -> KeptUp {
+    for verdict in [KeptUp::Yes, KeptUp::No] {
+        if Vote::among(trials, |trial| *trial == verdict).is_most() {
+            return verdict;
+        }
+    }
+    KeptUp::NotDecided
 }

@@ -2,38 +2,20 @@
 
 use queuebench_model::{FAILED_SHARE_MAX, Phase, Subject, Trial};
 
-use crate::conclusion::statistics::{measured_as, median};
+use crate::conclusion::statistics::measured_as;
 
 /// A kill cuts off only the requests that are on their way. It does not explain more than this share of a phase.
 const CUT_OFF_SHARE_MAX: f64 = 0.1;
 
-/// Shares of the requests of a phase, as medians over all trials. Requests that a kill cut off are in none of them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FailedShares {
-    pub(crate) rejected: f64,
-    pub(crate) unanswered: f64,
-    /// Both together.
-    pub(crate) all: f64,
-}
-
-impl FailedShares {
-    pub(super) fn in_phase(subject: &Subject, phase: &str) -> Self {
-        let median_of = |count: fn(&Trial, &Phase) -> u64| {
-            let shares =
-                measured_as(subject, phase).filter_map(|(trial, phase)| share(count(trial, phase), phase));
-            median(&shares.collect::<Vec<_>>()).unwrap_or(0.0)
-        };
-        Self {
-            rejected: median_of(|_, phase| phase.errors),
-            unanswered: median_of(unanswered),
-            all: median_of(|trial, phase| phase.errors + unanswered(trial, phase)),
-        }
+/// Whether so many requests of a phase failed, over all trials together, that the others' times and costs flatter the
+/// subject. Requests that a kill cut off do not count.
+pub(super) fn has_many_failures(subject: &Subject, phase: &str) -> bool {
+    let (mut failed, mut ended) = (0, 0);
+    for (trial, phase) in measured_as(subject, phase) {
+        failed += phase.errors + unanswered(trial, phase);
+        ended += phase.ended();
     }
-
-    /// Whether so many failed that the others' times and costs flatter the subject.
-    pub(crate) fn are_many(self) -> bool {
-        self.all > FAILED_SHARE_MAX
-    }
+    failed as f64 > FAILED_SHARE_MAX * ended as f64
 }
 
 fn share(count: u64, phase: &Phase) -> Option<f64> {

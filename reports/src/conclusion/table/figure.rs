@@ -9,10 +9,12 @@ use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIAL
 
 use super::{ClockDoubt, Row, VerdictTable};
 use crate::{
-    conclusion::statistics::{
-        Costs, Rule, by_round, calm, cost, interval_of, left_out_by_round, measured_as, median, verdict,
+    conclusion::{
+        figures::Figures,
+        statistics::{Costs, Rule, calm, cost, interval_of, measured_as, median, verdict},
     },
     record::ComparisonVerdict,
+    run::Run,
 };
 
 /// Stands in for a ratio whose denominator is zero.
@@ -69,7 +71,7 @@ pub(crate) struct Figure {
     by_round: BTreeMap<u32, f64>,
     /// The disturbed rounds. They are in no median, but may still prove a difference.
     left_out: BTreeMap<u32, f64>,
-    /// The rounds whose latency leaves out the slowest messages, or is missing because none arrived. An interval takes them
+    /// The rounds whose latency has failed, leaves out the slowest messages, or is missing. An interval takes them
     /// as the slowest rounds, or a trial that never ends would help.
     unfinished: Vec<u32>,
     pub(crate) proves: Proves,
@@ -133,7 +135,7 @@ impl Row {
     pub(crate) fn gains_by_failures(&self, metric: Metric) -> bool {
         let counts_them =
             matches!(metric, Metric::Recovery | Metric::Unavailable | Metric::Errors | Metric::ErrorShare);
-        metric.better() == Direction::Lower && !counts_them && self.failed.are_many()
+        metric.better() == Direction::Lower && !counts_them && self.has_many_failures
     }
 
     /// Whether the figure is a latency in a growing backlog. A longer load gives a higher one, so its ratio means nothing.
@@ -153,9 +155,12 @@ impl Row {
 }
 
 impl VerdictTable {
-    pub(crate) fn figure(&self, subject: &Subject, phase: &str, metric: Metric) -> Figure {
+    pub(crate) fn figure(&self, run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Figure {
         let row = self.row(subject, phase);
-        let mut unfinished = Vec::new();
+        let figures = Figures::new(run, subject);
+        let mut by_round = figures.by_round(phase, metric);
+        let mut unfinished =
+            Vec::from_iter(by_round.extract_if(.., |_, value| value.is_infinite()).map(|(round, _)| round));
         // If half of the trials lack messages, the whole figure is only a bound.
         if metric.is_end_to_end() && !row.lacks_messages {
             for (trial, phase) in subject.counted(phase) {
@@ -166,8 +171,8 @@ impl VerdictTable {
         }
         Figure {
             metric,
-            by_round: by_round(subject, phase, metric),
-            left_out: left_out_by_round(subject, phase, metric),
+            by_round,
+            left_out: figures.left_out_by_round(phase, metric),
             unfinished,
             proves: row.proves(metric),
             range: row.range(metric),
@@ -191,11 +196,6 @@ impl Figure {
             clock_doubt: None,
             is_open_rate: false,
         }
-    }
-
-    /// The same with other values for its counted rounds.
-    pub(crate) fn with_rounds(self, by_round: BTreeMap<u32, f64>) -> Self {
-        Self { by_round, ..self }
     }
 
     pub(crate) fn values(&self) -> Vec<f64> {
@@ -231,7 +231,7 @@ impl Figure {
 
     /// The least and the most by which the clocks' error may multiply this figure over the other. More trials do not
     /// narrow that, since each may be off in the same direction.
-    pub(crate) fn clock_factors(&self, other: &Self) -> [f64; 2] {
+    fn clock_factors(&self, other: &Self) -> [f64; 2] {
         let [own, other] =
             [self, other].map(|figure| figure.clock_doubt.map_or([1.0; 2], ClockDoubt::factors));
         [own[0] / other[1], own[1] / other[0]]

@@ -3,7 +3,10 @@
 use queuebench_model::{Metric, Quantity, Shortfall, Stage, Subject};
 
 use crate::{
-    conclusion::statistics::{by_round, drift::has_worsened, latency_metric, rate_metric},
+    conclusion::{
+        figures::Figures,
+        statistics::{drift::has_worsened, latency_metric, rate_metric},
+    },
     run::Run,
 };
 
@@ -40,7 +43,7 @@ impl Lapse {
         };
         let drifts = hold.trend.drifts().iter().any(|drift| drift.quantity == quantity && drift.is_worse());
         // A hold that is slow from its start has no drift.
-        let short = by_round(subject, phase, metric);
+        let short = Figures::new(run, subject).numbers_by_round(phase, metric);
         let is_worse_than_all =
             |held| !short.is_empty() && short.values().all(|figure| has_worsened(quantity, *figure, held));
         (drifts || hold.figure(metric).is_some_and(is_worse_than_all)).then_some(Self::SlowedDown)

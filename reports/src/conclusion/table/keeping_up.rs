@@ -6,7 +6,7 @@ use queuebench_model::{
 };
 
 use crate::{
-    conclusion::statistics::{Vote, median, reading_groups},
+    conclusion::statistics::{Vote, kept_up_in_most, median, reading_groups},
     run::Run,
 };
 
@@ -41,8 +41,7 @@ impl<'r> Trials<'r> {
     pub(super) fn verdict(&self) -> Option<KeepingUp> {
         let trials =
             Vec::from_iter(self.each().filter_map(|(phase, found)| Some(without_our_share(found?, phase))));
-        let is_of_most = |kept_up: &KeptUp| Vote::among(&trials, |trial| trial.kept_up == *kept_up).is_most();
-        let kept_up = [KeptUp::Yes, KeptUp::No].into_iter().find(is_of_most).unwrap_or(KeptUp::NotDecided);
+        let kept_up = kept_up_in_most(&Vec::from_iter(trials.iter().map(|trial| trial.kept_up)));
         let shortfalls =
             || trials.iter().filter_map(|trial| trial.shortfall).filter(|_| kept_up == KeptUp::No);
         let shortfall = shortfalls().max_by_key(|one| shortfalls().filter(|other| other == one).count());

@@ -411,16 +411,7 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
             found("kafka", None, CapacityLimit::Slo),
         ],
     });
-    run.gates = vec![crate::conclusion::gate::GateResult {
-        gate: "nats.probe.response_p99_us < 4ms".to_owned(),
-        subject: "nats".to_owned(),
-        phase: "probe".to_owned(),
-        metric: "response_p99_us".to_owned(),
-        value: Some(4_100.0),
-        limit: Some(4_000.0),
-        holds: false,
-        baseline: None,
-    }];
+    crate::gate::add_gate(&mut run, "nats.steady-2k.response_p99_us < 1us", None);
     summarize(&mut run);
     assert!(
         run.comparisons.iter().all(|c| c.metric == "throughput_per_s"),
@@ -428,9 +419,8 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     );
     let said = crate::answer::answer(&run);
     assert_eq!(
-        said.headline,
-        "Gate failed: nats.probe.response_p99_us < 4ms, with 4.10 ms for nats in probe. \
-         With response p99 < 5ms, nats carries 42,100 messages/s, not flushed; \
+        said.headline.split_once("for nats in steady-2k. ").unwrap().1,
+        "With response p99 < 5ms, nats carries 42,100 messages/s, not flushed; \
          memory carries at least 1,000,000 messages/s, in process. \
          kafka meets it at no rate that was tried. No message was lost."
     );
@@ -449,7 +439,9 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let table = crate::terminal::summary_within(&run, None, 100);
     assert!(table.contains("42,100") && table.contains("at least") && table.contains("none"), "{table}");
 
+    run.asked.clear();
     run.gates.clear();
+    run.verdicts.gate = None;
 
     // An aborted search does not prove that no rate meets the objective.
     let broken_off = &mut run.capacity.as_mut().unwrap().subjects[2];

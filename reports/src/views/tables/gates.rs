@@ -4,13 +4,13 @@ use serde::Serialize;
 
 use super::State;
 use crate::{
-    conclusion::{Concluded, gate::Explained},
+    conclusion::{Concluded, gate::GateVerdict},
     text::ratio,
 };
 
 /// One row per gate result.
 pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
-    let row = |line: &Explained| {
+    let row = |line: &GateVerdict| {
         let result = &line.result;
         GateRow {
             gate: result.gate.clone(),
@@ -31,7 +31,7 @@ pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
             },
         }
     };
-    run.explained_gates().iter().map(row).collect()
+    run.gates().iter().map(row).collect()
 }
 
 #[derive(Debug, Serialize)]

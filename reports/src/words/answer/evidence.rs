@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_gate_on_loss_needs_evidence() {
         let run = changed(|run| run.subjects[1].trials[0].set_not_verified("it hung"));
-        let holds = |gate: &str| gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds;
+        let holds = |gate: &str| gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].result.holds;
         assert!(!holds("nats.delivery.lost == 0") && holds("kafka.delivery.lost == 0"));
     }
 

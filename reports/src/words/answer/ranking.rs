@@ -88,8 +88,7 @@ fn main_groups<'r>(run: &'r Concluded, phase: &'r str, metric: Metric) -> Vec<Ri
 }
 
 fn has_gate_line(run: &Concluded, phase: &str, metric: Metric) -> bool {
-    let mut lines =
-        run.explained_gates().into_iter().filter(|line| !line.result.holds || line.is_inconclusive());
+    let mut lines = run.gates().iter().filter(|line| !line.result.holds || line.is_inconclusive());
     lines.any(|line| line.result.phase == phase && line.result.metric == metric.key())
 }
 

@@ -215,7 +215,7 @@ fn not_allowed(run: &Concluded, subject: &Subject) -> Option<Caveat> {
         result.holds && result.subject == subject.name && result.metric == Metric::MissingShare.key()
     };
     let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and soak test. It never allows a service to stop.";
-    (run.about(subject).is_broken() && run.gates.iter().any(holds))
+    (run.about(subject).is_broken() && run.gates().iter().any(|verdict| holds(&verdict.result)))
         .then(|| Caveat::new("Not allowed", text.to_owned()))
 }
 

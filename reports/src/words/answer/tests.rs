@@ -214,7 +214,9 @@ fn a_backlog_that_outlasts_the_load_has_only_a_lower_bound() {
     summarize(&mut run);
     let judged = |limit: &str| {
         let gate: crate::conclusion::gate::Gate = format!("*.steady-10k.drain_us {limit}").parse().unwrap();
-        Vec::from_iter(gate.evaluate(&run, None).unwrap().iter().map(|result| (result.holds, result.value)))
+        Vec::from_iter(
+            gate.evaluate(&run, None).unwrap().iter().map(|line| (line.result.holds, line.result.value)),
+        )
     };
     assert_eq!(judged("< 20s"), [(true, Some(2e6)), (false, None)]);
     assert_eq!(judged("< 5s"), [(true, Some(2e6)), (false, Some(9e6))]);
@@ -466,7 +468,7 @@ proptest! {
         for comparison in run.comparisons.iter().filter(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
             let is_bound = |name: &String| {
                 let subject = run.subject(name).unwrap();
-                subject.row(&comparison.phase).doubt.is_limited || subject.row(&comparison.phase).failed.are_many()
+                subject.row(&comparison.phase).doubt.is_limited || subject.row(&comparison.phase).has_many_failures
             };
             prop_assert!(comparison.ci95.is_none() || is_bound(&comparison.a) || is_bound(&comparison.b));
         }

@@ -110,7 +110,7 @@ fn nothing_is_claimed_beyond_the_interval() {
         "A first look: at 10,000/s, old has a p95 of 200 ms, and new",
     );
     let rejects = |it: &mut Subject| it.trials.iter_mut().for_each(|it| it.phases[2].errors = 50_000);
-    assert_says(&two([1.0; 3], rejects), "p95 not compared (a part of the load was rejected");
+    assert_says(&two([1.0; 3], rejects), "p95 not compared (new failed too much of the load)");
     assert_says(&two([1.0; 3], |it| it.durability = Durability::Volatile), "; it guarantees less.");
     let broken = two([1.0; 3], |it| it.trials[0].delivery.verdict = DeliveryVerdict::Violated);
     assert!(!format!("{:?}", answer(&broken)).contains("From "));

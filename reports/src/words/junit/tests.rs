@@ -4,7 +4,6 @@ use queuebench_model::DeliveryVerdict;
 use super::*;
 use crate::{
     conclusion::{Objective, sweep::Axis},
-    gate::Gate,
     record::{self, Run},
     sample,
     statistics::summarize,
@@ -21,7 +20,7 @@ fn run(change: impl FnOnce(&mut Run)) -> Run {
 }
 
 fn with_gate(mut run: Run, gate: &str, baseline: Option<&Run>) -> Run {
-    run.gates.extend(gate.parse::<Gate>().unwrap().evaluate(&run, baseline).unwrap());
+    crate::gate::add_gate(&mut run, gate, baseline);
     run
 }
 
@@ -62,7 +61,7 @@ fn a_failed_gate_is_a_failure_with_the_line_of_the_terminal() {
         &run,
         Status::Failure,
         "nats in steady-2k: nats.steady-2k.p95 < 1ns",
-        &run.gates[0].to_string(),
+        &Concluded::of_record(&run).gates()[0].to_string(),
     );
 }
 

@@ -3,14 +3,13 @@
 use queuebench_model::{Metric, Unit, Verdict};
 use queuebench_outputs::summary::SummaryTable;
 
-use crate::conclusion::limit::Reading;
 use crate::{
-    conclusion::{Concluded, Judgement, Objective, Subject, verdict_label},
+    conclusion::{Concluded, Objective, ObjectiveResult, Reading, Subject, verdict_label},
     text::{Scale, at_rate, or_dash, significant, span, with_unit},
     words::{
         columns::{LagColumn, ProgramColumn},
         hold,
-        load::{column_scale, range_cell},
+        load::{FAILED, column_scale, range_cell},
         summary_table::delivery,
     },
 };
@@ -69,7 +68,7 @@ impl Objective {
         phases
     }
 
-    fn row(&self, run: &Concluded, subject: &Subject, judgement: &Judgement) -> Vec<Cell> {
+    fn row(&self, run: &Concluded, subject: &Subject, judgement: &ObjectiveResult) -> Vec<Cell> {
         let verdict = verdict_label(judgement.verdict);
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
         let lasted = lasted.map(|hold| format!("soaked {}", span(hold.length_s)));
@@ -84,13 +83,19 @@ impl Objective {
             } else {
                 Some(format!("in {phase}"))
             };
-            let range = range_cell(run, subject, phase, metric)
-                .map(|range| if range == "?" { range } else { with_unit(&range, scale.word) });
+            let range = range_cell(run, subject, phase, metric).map(|range| {
+                if range == "?" || range == FAILED { range } else { with_unit(&range, scale.word) }
+            });
             let is_lower_bound = subject.row(phase).is_lower_bound(metric);
             let bound = if is_lower_bound { "≥" } else { "" };
             row.push(match worst.as_ref().and_then(|worst| Some((worst.judged.as_ref()?, &worst.phase))) {
                 Some((judged, phase)) => {
-                    let figure = Reading { place: None, ..judged.clone() }.words(Some(metric.unit()));
+                    let words = Reading { place: None, ..judged.clone() }.words(Some(metric.unit()));
+                    let figure = if judged.has_failed() && metric.quantile().is_some() {
+                        FAILED.to_owned()
+                    } else {
+                        words
+                    };
                     let in_phase = (*phase != self.phase).then(|| format!("in {phase}"));
                     (figure, judged.place.clone().or(in_phase).unwrap_or_default())
                 }

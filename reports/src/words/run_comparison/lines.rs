@@ -172,6 +172,7 @@ impl<'c> Pair<'c> {
         let [is, s, has] = if is_plural { ["are", "", "have"] } else { ["is", "s", "has"] };
         match outcome {
             Outcome::FallsBehind => format!("{who} fall{s} behind"),
+            Outcome::Failed => format!("{who} fail{s} too much of the load for a figure"),
             Outcome::Missing => format!("{who} lack{s} a figure of {baseline}"),
             Outcome::Worse => format!("{who} {is} slower than in {baseline}"),
             Outcome::SeemsWorse => {

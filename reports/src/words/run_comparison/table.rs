@@ -124,6 +124,7 @@ fn change(figure: &MainChange) -> (State, String) {
         |word: &str| amount.as_ref().map_or(word.to_owned(), |amount| format!("{word}, {amount}"));
     let state = match figure.outcome {
         Outcome::FallsBehind => State::bad("falls behind"),
+        Outcome::Failed => State::bad("failed"),
         Outcome::Missing => State::plain("–", "not measured"),
         Outcome::Worse => State::bad(with_amount("worse")),
         Outcome::SeemsWorse => State::plain("△", with_amount("seems worse")),

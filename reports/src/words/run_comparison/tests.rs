@@ -159,7 +159,7 @@ fn a_trial_whose_messages_do_not_arrive_helps_no_gate() {
             trial.phases[1].end_to_end_us.count = arrived;
             trial.edit(|trial| trial.not_received = 37);
         });
-        assert!(!gate.evaluate(&later, Some(&main)).unwrap()[0].holds, "{arrived}");
+        assert!(!gate.evaluate(&later, Some(&main)).unwrap()[0].result.holds, "{arrived}");
     }
 }
 
@@ -167,8 +167,9 @@ fn a_trial_whose_messages_do_not_arrive_helps_no_gate() {
 fn a_gate_against_another_baseline_is_told_from_the_comparison() {
     let main = billing("main", &STEADY);
     let mut later = billing("pr-12", &SLOW);
-    let gates = ["p95 <= 1.1x baseline", "p95 < 1s"].map(|gate| gate.parse().unwrap());
-    later.gates = crate::gate::evaluate_all(&gates, &later, Some(&main)).unwrap().0;
+    for gate in ["p95 <= 1.1x baseline", "p95 < 1s"] {
+        crate::gate::add_gate(&mut later, gate, Some(&main));
+    }
     assert_eq!(caveat_titles(&[&main, &later]), [""; 0]);
     let caveats = summary(&[&billing("old", &SLOW), &later]).caveats;
     assert_eq!(caveats[0].title, "Another baseline");
@@ -385,8 +386,7 @@ fn of_several_runs_the_worse_one_leads() {
 #[test]
 fn the_gates_of_the_later_run_stand_in_the_answer() {
     let gated = |mut run: Run| {
-        run.gates = crate::gate::evaluate_all(&["*.*.p95 < 1ms".parse().unwrap()], &run, None).unwrap().0;
-        run.verdicts.gate = Some("failed".to_owned());
+        crate::gate::add_gate(&mut run, "*.*.p95 < 1ms", None);
         run
     };
     let main = billing("main", &STEADY);

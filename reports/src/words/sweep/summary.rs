@@ -108,6 +108,13 @@ impl Sweep {
         let scale =
             Scale::for_values(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
         self.by_point(points, &|point, name| {
+            if point
+                .run
+                .subject(name)
+                .is_some_and(|subject| subject.has_failed(&measure.phase, measure.metric))
+            {
+                return (crate::words::load::FAILED.to_owned(), String::new());
+            }
             let figure = point.figure(name, measure);
             let interval = figure.and_then(|figure| scale.figure(&figure).interval);
             (or_dash(figure.map(|figure| scale.labelled(&figure))), interval.unwrap_or_default())

@@ -58,6 +58,9 @@ pub(super) struct PhaseLatencies {
     buckets: BTreeMap<u16, u64>,
     /// By the slice in which they were due: how many there were, and their sum in microseconds.
     pub(super) slices: BTreeMap<u64, (u64, u64)>,
+    /// The messages that were rejected or got no response.
+    #[serde(default)]
+    pub(super) failed: u64,
 }
 
 impl Latencies {
@@ -74,6 +77,15 @@ impl Latencies {
     pub(crate) fn note(&mut self, phase: u16, due: Nanos, now: Nanos) {
         if self.slicer.is_some() {
             self.record(phase.into(), due, now);
+        }
+    }
+
+    /// Counts a message of `phase` that was rejected or got no response. Does nothing without a slicer.
+    pub(crate) fn note_failure(&mut self, phase: u16) {
+        let phase = usize::from(phase);
+        let is_measured = self.slicer.as_ref().is_some_and(|slicer| slicer.slice_ns.get(phase) > Some(&0));
+        if is_measured {
+            self.of_phase(phase).failed += 1;
         }
     }
 
@@ -117,6 +129,7 @@ impl PhaseLatencies {
 
     pub(super) fn absorb(&mut self, other: &Self) {
         self.slice_ns = self.slice_ns.max(other.slice_ns);
+        self.failed += other.failed;
         for (bucket, count) in &other.buckets {
             *self.buckets.entry(*bucket).or_default() += count;
         }
@@ -132,9 +145,13 @@ impl PhaseLatencies {
         self.slices.iter().map(|(slice, (count, total_us))| (*slice, *total_us as f64 / *count as f64))
     }
 
+    pub(super) fn count(&self) -> u64 {
+        self.buckets.values().sum()
+    }
+
     /// Returns the count, and the mean and the percentiles in microseconds.
     pub(super) fn summary(&self) -> Latency {
-        let count: u64 = self.buckets.values().sum();
+        let count = self.count();
         let total_us: f64 = self.slices.values().map(|(_, total_us)| *total_us as f64).sum();
         Latency {
             count,

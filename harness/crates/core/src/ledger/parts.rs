@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{Breakdown, Model, PartFigures, Trial, Until};
+use queuebench_model::{BacklogSlice, Breakdown, Model, PartFigures, Trial, Until, backlog_grows};
 use statrs::distribution::{Binomial, DiscreteCDF as _};
 
 use super::Ledger;
@@ -15,8 +15,10 @@ use super::latencies::{Latencies, PhaseLatencies};
 const LISTED_MAX: usize = 64;
 /// How often chance may single out any of a phase's parts, for each of the [`GRADES`].
 const FALSE_ALARMS: f64 = 1e-4;
-/// A part falls behind if its backlog grows by this factor in the second third of the phase, and again in the last.
-const GROWTH: f64 = 1.2;
+
+/// Messages fail in batches. So a part may fail so many times as often as the others, and with at least this chance.
+const FAILURE_FACTOR: f64 = 3.0;
+const LEAST_FAILURE_CHANCE: f64 = 0.002;
 
 /// A threshold above which a part counts as slow in a slice of time.
 struct Grade {
@@ -90,7 +92,7 @@ fn clients_in_phase<'a>(
     let mut found = Vec::new();
     for (part, latencies) in clients {
         if let Some(in_phase) = latencies.phases.get(phase)
-            && !in_phase.slices.is_empty()
+            && (!in_phase.slices.is_empty() || in_phase.failed > 0)
         {
             found.push((part, in_phase));
         }
@@ -147,6 +149,10 @@ fn breakdown(
         return None;
     }
     let stand_out = standing_out(&Vec::from_iter(parts.values()));
+    let mut whole = PhaseLatencies::default();
+    for latencies in parts.values() {
+        whole.absorb(latencies);
+    }
     let mut others = PhaseLatencies::default();
     let mut slowest = Vec::new();
     for ((&PartId { topic, group }, latencies), stands_out) in parts.iter().zip(stand_out) {
@@ -154,23 +160,39 @@ fn breakdown(
         if !stands_out {
             others.absorb(latencies);
         }
-        let backlogs = backlogs(latencies);
+        let slices = backlog_slices(latencies, copies);
         #[expect(clippy::cast_possible_truncation, reason = "a count of messages")]
-        let largest_backlog = (backlogs.iter().copied().fold(0.0, f64::max) / copies as f64).round() as u64;
+        let largest_backlog = slices.iter().map(|slice| slice.backlog).fold(0.0, f64::max).round() as u64;
+        let calmest_s = latencies.means_us().map(|(_, us)| us / 1e6).fold(f64::INFINITY, f64::min);
         slowest.push(PartFigures {
             topic: topic.map(|index| u32::from(index) + 1),
             group: group.map(|index| u32::from(index) + 1),
             latency_us: latencies.summary(),
             largest_backlog,
             stands_out,
-            falls_behind: stands_out && keeps_growing(&backlogs),
+            falls_behind: stands_out && backlog_grows(&slices, calmest_s),
+            failed: if fails_more(latencies, &whole, parts.len()) { latencies.failed } else { 0 },
         });
     }
     let standing_out = slowest.iter().filter(|part| part.stands_out).count();
-    slowest
-        .sort_by(|a, b| b.stands_out.cmp(&a.stands_out).then(b.latency_us.p95.total_cmp(&a.latency_us.p95)));
+    slowest.sort_by(|a, b| {
+        let by_failures = b.failed_share().total_cmp(&a.failed_share());
+        by_failures.then(b.stands_out.cmp(&a.stands_out)).then(b.latency_us.p95.total_cmp(&a.latency_us.p95))
+    });
     slowest.truncate(LISTED_MAX);
     Some(Breakdown { until, parts: parts.len(), standing_out, others_us: others.summary(), slowest })
+}
+
+/// Whether a part has far more failed messages than the others, beyond chance. `whole` has all the `parts`.
+fn fails_more(part: &PhaseLatencies, whole: &PhaseLatencies, parts: usize) -> bool {
+    if part.failed == 0 {
+        return false;
+    }
+    let sent = part.count() + part.failed;
+    let sent_by_others = whole.count() + whole.failed - sent;
+    let share_of_others = (whole.failed - part.failed) as f64 / sent_by_others.max(1) as f64;
+    let each = (FAILURE_FACTOR * share_of_others).clamp(LEAST_FAILURE_CHANCE, 1.0);
+    chance_of_at_least(part.failed, sent, each) * (parts as f64) < FALSE_ALARMS
 }
 
 /// Returns for each part whether it stands out: whether, by any of the `GRADES`, it is slow in more slices than chance
@@ -187,8 +209,9 @@ fn standing_out(parts: &[&PhaseLatencies]) -> Vec<bool> {
         for (index, part) in parts.iter().enumerate() {
             let slow = slow_by_part[index];
             let slices = part.slices.len();
-            let share_of_others = (all_slow - slow) as f64 / (all_slices - slices) as f64;
-            let chance = chance_of_at_least(slow, slices, share_of_others.max(grade.least_chance));
+            let share_of_others = (all_slow - slow) as f64 / (all_slices - slices).max(1) as f64;
+            let chance =
+                chance_of_at_least(slow as u64, slices as u64, share_of_others.max(grade.least_chance));
             // Every part is another opportunity for bad luck, so the chance is multiplied by their number.
             if chance * (parts.len() as f64) < FALSE_ALARMS {
                 found[index] = true;
@@ -214,23 +237,30 @@ fn typical_by_slice_us(parts: &[&PhaseLatencies]) -> BTreeMap<u64, f64> {
 }
 
 /// Returns the probability of at least `hits` hits in `tries` tries, if each try hits with the probability `each`.
-fn chance_of_at_least(hits: usize, tries: usize, each: f64) -> f64 {
+fn chance_of_at_least(hits: u64, tries: u64, each: f64) -> f64 {
     if hits == 0 {
         return 1.0;
     }
-    let binomial = Binomial::new(each, tries as u64).expect("a share of slices is between 0 and 1");
+    let binomial = Binomial::new(each, tries).expect("a share is between 0 and 1");
     // The survival function is the chance of more than its argument.
-    binomial.sf(hits as u64 - 1)
+    binomial.sf(hits - 1)
 }
 
-/// Estimates the backlog at the end of each slice: how many messages were due and not yet served.
-fn backlogs(latencies: &PhaseLatencies) -> Vec<f64> {
-    let mut slices: Vec<u64> = latencies.slices.keys().copied().collect();
+/// Returns the slices that have messages, each with an estimate of its backlog. Counts are divided by `copies`.
+fn backlog_slices(latencies: &PhaseLatencies, copies: usize) -> Vec<BacklogSlice> {
+    let slice_s = latencies.slice_ns as f64 / 1e9;
     // The phase may end within its last slice, so that one is left out, unless there is no other.
-    if slices.len() > 1 {
-        slices.pop();
+    let whole_slices = latencies.slices.len().saturating_sub(1).max(1);
+    let mut slices = Vec::new();
+    for (&slice, &(count, total_us)) in latencies.slices.iter().take(whole_slices) {
+        slices.push(BacklogSlice {
+            end_s: (slice + 1) as f64 * slice_s,
+            due: count.div_ceil(copies as u64),
+            mean_wait_s: total_us as f64 / count as f64 / 1e6,
+            backlog: backlog_after(latencies, slice) / copies as f64,
+        });
     }
-    slices.into_iter().map(|slice| backlog_after(latencies, slice)).collect()
+    slices
 }
 
 /// Estimates how many messages were due and not yet served at the end of the slice `last`.
@@ -246,20 +276,6 @@ fn backlog_after(latencies: &PhaseLatencies, last: u64) -> f64 {
         backlog += count as f64 * share_still_waiting;
     }
     backlog
-}
-
-/// Whether the backlog grew by [`GROWTH`] in the second third of the phase, and again in the last.
-fn keeps_growing(backlogs: &[f64]) -> bool {
-    let first = backlog_after_thirds(backlogs, 1);
-    let second = backlog_after_thirds(backlogs, 2);
-    let last = backlog_after_thirds(backlogs, 3);
-    second > GROWTH * first && last > GROWTH * second
-}
-
-/// Returns the backlog at the end of the first `thirds` thirds of the phase. `backlogs` must not be empty.
-fn backlog_after_thirds(backlogs: &[f64], thirds: usize) -> f64 {
-    let slices = backlogs.len() * thirds / 3;
-    backlogs[slices.saturating_sub(1)]
 }
 
 #[cfg(test)]

@@ -133,6 +133,7 @@ impl OutcomeTracker {
             }
             Outcome::Rejected(reason) => {
                 records.ledgers[self.ledger_index].reject_for(message.sequence, reason);
+                records.ledgers[self.ledger_index].latencies.note_failure(message.phase);
                 records.recorder.reject_with_due_time(phase, message.due, now);
                 Progress::add(&self.outcomes.progress.failed, 1);
             }
@@ -141,6 +142,7 @@ impl OutcomeTracker {
                 if reason == UnknownReason::TimedOut {
                     records.recorder.time_out(phase, message.due, now);
                 }
+                records.ledgers[self.ledger_index].latencies.note_failure(message.phase);
                 records.recorder.count_unknown(phase, 1);
                 Progress::add(&self.outcomes.progress.unknown, 1);
             }

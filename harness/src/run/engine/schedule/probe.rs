@@ -3,14 +3,14 @@
 use queuebench_harness::profile::Profile;
 use queuebench_model::{LoadVerdict, Probe, ProbeKind, Trial, Verdict};
 use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::{Assessment, Objective};
+use queuebench_reports::objective::{Objective, ObjectiveVerdict};
 use queuebench_reports::run::Run;
 
 use crate::run::testbed::benchmark::Benchmark;
 
 /// A trial of a search or a soak test, with its verdict.
 pub(super) struct JudgedProbe {
-    pub(super) assessment: Assessment,
+    pub(super) assessment: ObjectiveVerdict,
     /// The trial and its verdict as the record has them.
     pub(super) probe: Probe,
     /// The verdict for the user, like `✓ it carried the load`.

@@ -10,13 +10,15 @@
 //! - In each figure of the headline, the best subject either beats each rival or is shown to be within 10 % of it.
 //! - The same is known of every other pair whose medians are far apart.
 //! - The interval of the ratio between winner and runner-up spans less than a factor of 2.
-//! - Each gate against a baseline is proven or broken.
+//! - Each gate against a baseline is proven or broken, and no limit lacks a trial in place of one that it has set aside.
 //! - Each subject has enough calm trials. On a busy machine, it gets at most three trials for each calm one that is wanted.
 //!
 //! A subject whose questions are settled gets no more trials. One that alone lacks calm trials gets every second round
 //! to itself.
+//!
+//! A fixed number of rounds is followed only by such trials in place of others, as far as the budget allows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use queuebench_harness::profile::Profile;
@@ -24,8 +26,7 @@ use queuebench_harness::units::Span;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::answer::Undecided;
 use queuebench_reports::conclusion::undecided::{far_apart, imprecise, undecided};
-use queuebench_reports::conclusion::{behind_in_calm_trials, short_of_calm_trials};
-use queuebench_reports::gate::GateResult;
+use queuebench_reports::conclusion::{OpenLimit, VerdictTable, behind_in_calm_trials, short_of_calm_trials};
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use super::{Extent, Purpose, Schedule, Step, TrialOrder};
@@ -35,6 +36,8 @@ use crate::run::testbed::benchmark::Benchmark;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
 const ROUNDS_MAX: u32 = 100;
+/// A fixed number of rounds grows to at most so many times as many by repeats, or to as many as two rounds would.
+const REPEATS_FACTOR: u32 = 3;
 /// A trial below this length is short: three of them may all miss a server's periodic work.
 const SHORT_TRIAL: Duration = Duration::from_secs(5);
 /// The number of calm trials that each subject gets if its trials are short.
@@ -98,19 +101,22 @@ impl Rounds {
     fn choose_benchmarks(
         &mut self,
         benchmarks: &[Benchmark],
-        record: &Run,
+        records: &[&Run],
         elapsed: Duration,
     ) -> Option<Vec<usize>> {
-        if self.planned_rounds >= self.fixed_rounds.unwrap_or(ROUNDS_MAX) {
-            return None;
-        }
-        if self.fixed_rounds.is_some() || (self.planned_rounds as usize) < TRIALS_MIN {
+        if (self.planned_rounds as usize) < self.fixed_rounds.map_or(TRIALS_MIN, |rounds| rounds as usize) {
             return Some((0..benchmarks.len()).collect());
         }
-        let so_far = summarized(record);
-        // A gate (a pass/fail limit against a baseline) is open if more trials may still decide it.
-        let open_gates = self.gates.open_results(&so_far);
-        let mut round = wanted_round(&benchmarks.first()?.profile, &so_far, &open_gates)?;
+        if let Some(rounds) = self.fixed_rounds {
+            return self.choose_repeats(rounds, benchmarks, records, elapsed);
+        }
+        if self.planned_rounds >= ROUNDS_MAX {
+            return None;
+        }
+        let record = records.first()?;
+        let (so_far, table) = summarized(record);
+        let open_limits = self.gates.open_limits(record);
+        let mut round = wanted_round(&benchmarks.first()?.profile, &so_far, &table, &open_limits)?;
 
         // Disturbed trials are left out of the figures only if every subject has enough calm ones. So the unlucky
         // subjects that alone lack calm trials get every second round to themselves, and the end of the budget if a
@@ -125,13 +131,42 @@ impl Rounds {
 
         if !self.fits_budget(round.benchmarks.len(), elapsed) {
             // Remember what is still undecided, for the warning in `write_findings`.
-            self.left_open = gate_names(&open_gates);
-            self.left_open.extend(comparison_names(&undecided(&so_far)));
+            self.left_open = limit_names(&open_limits);
+            self.left_open.extend(comparison_names(&undecided(&so_far, &table)));
             return None;
         }
         let left = self.budget.0.saturating_sub(elapsed);
         self.steps.push_back(Step::Say(format!("{}; {} s left", round.reason, left.as_secs())));
         Some(round.benchmarks)
+    }
+
+    /// After the `rounds` that the user asked for: the benchmarks that need a trial in place of one that a limit has set
+    /// aside. Returns `None` if there is none, or no time for them.
+    fn choose_repeats(
+        &mut self,
+        rounds: u32,
+        benchmarks: &[Benchmark],
+        records: &[&Run],
+        elapsed: Duration,
+    ) -> Option<Vec<usize>> {
+        if self.planned_rounds >= REPEATS_FACTOR.saturating_mul(rounds.max(2)) {
+            return None;
+        }
+        let mut chosen = BTreeSet::new();
+        let mut limits = Vec::new();
+        for (point, record) in records.iter().enumerate() {
+            for limit in self.gates.open_limits(record).into_iter().filter(|limit| limit.is_repeat) {
+                let mut all = benchmarks.iter();
+                chosen.extend(all.position(|it| it.point == point && it.request.name == limit.subject));
+                limits.push(limit.what);
+            }
+        }
+        if chosen.is_empty() || !self.fits_budget(chosen.len(), elapsed) {
+            return None;
+        }
+        self.steps
+            .push_back(Step::Say(format!("repeating a trial that is set aside by {}", limits.join("; "))));
+        Some(chosen.into_iter().collect())
     }
 
     /// Whether the time budget has room for `trials` more trials, if they take as long as those of the latest round.
@@ -161,6 +196,7 @@ impl Rounds {
         for of_point in chosen_by_point {
             let label = &self.point_labels[benchmarks[of_point[0]].point];
             if let Some(rounds) = self.fixed_rounds
+                && round < rounds
                 && !label.is_empty()
             {
                 self.steps.push_back(Step::Say(format!("round {} of {rounds}, {label}", round + 1)));
@@ -196,7 +232,8 @@ impl Rounds {
         let trials = rounds as usize * benchmarks;
         // Benchmarks that run one at a time come in batches, whose number is not known here.
         let may_have_more_batches = self.benchmarks_begun > benchmarks || trials == 1;
-        Extent::Trials(if may_have_more_batches { 0 } else { trials })
+        let is_repeat = self.planned_rounds >= rounds;
+        Extent::Trials(if may_have_more_batches || is_repeat { 0 } else { trials })
     }
 }
 
@@ -209,7 +246,7 @@ impl Schedule for Rounds {
     /// Returns the next step of the present round, and plans a new round when that one is used up.
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if self.steps.is_empty() {
-            let chosen = self.choose_benchmarks(benchmarks, records.first()?, elapsed)?;
+            let chosen = self.choose_benchmarks(benchmarks, records, elapsed)?;
             self.latest_round_began = elapsed;
             self.latest_round_trials = chosen.len();
             self.plan_round(benchmarks, &chosen);
@@ -236,26 +273,31 @@ impl Schedule for Rounds {
 
 /// Returns a round for the subjects that lack calm trials, or are part of an undecided gate or comparison. Returns
 /// `None` if there is no such subject.
-fn wanted_round(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<WantedRound> {
+fn wanted_round(
+    profile: &Profile,
+    so_far: &Run,
+    table: &VerdictTable,
+    open_limits: &[OpenLimit],
+) -> Option<WantedRound> {
     let is_short = profile.planned_duration() < SHORT_TRIAL;
     let calm_trials = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
     // `auto` has a single point, so the index of a subject is also that of its benchmark.
     let mut benchmarks = short_of_calm_trials(so_far, calm_trials);
     for (index, subject) in so_far.subjects.iter().enumerate() {
-        if open_gates.iter().any(|gate| gate.subject == subject.name) {
+        if open_limits.iter().any(|limit| limit.subject == subject.name) {
             benchmarks.push(index);
         }
     }
 
     // The user hears only the first reason.
     let mut reason = None;
-    if !open_gates.is_empty() {
-        reason = Some(format!("still inconclusive: {}", gate_names(open_gates).join("; ")));
+    if !open_limits.is_empty() {
+        reason = Some(format!("still inconclusive: {}", limit_names(open_limits).join("; ")));
     }
     for (state, comparisons) in [
-        ("still inconclusive", undecided(so_far)),
-        ("still inconclusive", far_apart(so_far)),
-        ("not yet within a factor of 2", imprecise(so_far)),
+        ("still inconclusive", undecided(so_far, table)),
+        ("still inconclusive", far_apart(so_far, table)),
+        ("not yet within a factor of 2", imprecise(so_far, table)),
     ] {
         benchmarks.extend(comparisons.iter().flat_map(|comparison| comparison.subjects));
         if reason.is_none() && !comparisons.is_empty() {
@@ -281,9 +323,6 @@ fn comparison_names(comparisons: &[Undecided]) -> Vec<String> {
     comparisons.iter().map(|comparison| comparison.what.clone()).collect()
 }
 
-fn gate_names(results: &[GateResult]) -> Vec<String> {
-    results
-        .iter()
-        .map(|result| format!("the gate {} for {} in {}", result.gate, result.subject, result.phase))
-        .collect()
+fn limit_names(limits: &[OpenLimit]) -> Vec<String> {
+    limits.iter().map(|limit| limit.what.clone()).collect()
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::cycle::Cycle;
 use super::trend::Trend;
-use super::{Evidence, Moment};
+use super::{BacklogSlice, Evidence, Moment};
 use crate::{Timeline, Track, Waits};
 
 /// The messages that are on their way, or in work that nobody sees, swing in number. Up to so many times the usual
@@ -87,6 +87,26 @@ impl Flow {
             inherited,
             is_estimate: evidence.is_estimate,
         }
+    }
+
+    pub(super) fn from_slices(slices: &[BacklogSlice], usual_wait_s: f64) -> Self {
+        let mut steps: Vec<Step> = Vec::new();
+        for slice in slices {
+            let (start_s, inherited) = steps.last().map_or((0.0, 0.0), |step| (step.end_s, step.backlog));
+            let us = slice.mean_wait_s * 1e6;
+            steps.push(Step {
+                start_s,
+                end_s: slice.end_s,
+                due: slice.due as f64,
+                waits: Waits { count: slice.due, min_us: us, mean_us: us, p95_us: us, ..Waits::default() },
+                left_over: 0.0,
+                done: inherited + slice.due as f64 - slice.backlog,
+                backlog: slice.backlog,
+                peak: slice.backlog,
+                peak_s: slice.end_s,
+            });
+        }
+        Self { start_s: 0.0, steps, usual_wait_s, inherited: 0.0, is_estimate: false }
     }
 
     /// The usual wait of this phase, where work that nobody sees may have become slower than it was in the calmest stretch.

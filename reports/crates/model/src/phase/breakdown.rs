@@ -42,6 +42,19 @@ pub struct PartFigures {
     /// Whether it stands out, and its backlog keeps growing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub falls_behind: bool,
+    /// Its messages that were rejected or got no response. It is 0 unless it fails more than the others, beyond chance.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub failed: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+impl PartFigures {
+    pub fn failed_share(&self) -> f64 {
+        self.failed as f64 / (self.failed + self.latency_us.count).max(1) as f64
+    }
 }
 
 impl Breakdown {

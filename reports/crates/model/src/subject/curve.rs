@@ -41,8 +41,12 @@ pub struct RateStep {
     /// For each consumer group.
     pub delivered_per_s: f64,
     pub length_s: f64,
+    /// A percentile that reaches the failed messages is infinite, and null in a record.
+    #[serde(deserialize_with = "super::number_or_failed")]
     pub p50_us: f64,
+    #[serde(deserialize_with = "super::number_or_failed")]
     pub p95_us: f64,
+    #[serde(deserialize_with = "super::number_or_failed")]
     pub p99_us: f64,
     /// How late the harness sent the messages. The latencies include it.
     pub schedule_lag_p95_us: f64,
@@ -58,6 +62,14 @@ pub struct RateStep {
 }
 
 impl RateStep {
+    pub fn verdict(&self) -> crate::KeptUp {
+        match (self.kept_up, self.undecided) {
+            (true, _) => crate::KeptUp::Yes,
+            (false, true) => crate::KeptUp::NotDecided,
+            (false, false) => crate::KeptUp::No,
+        }
+    }
+
     /// Whether most of its p95 passed before the messages were sent.
     pub fn is_mostly_lag(&self) -> bool {
         self.schedule_lag_p95_us * 2.0 > self.p95_us

@@ -25,6 +25,9 @@ pub struct Hold {
     pub shortfall: Option<Shortfall>,
     /// By the key of their metric. Empty if the hold was cut short.
     pub figures: IndexMap<String, f64>,
+    /// The keys of the percentiles that reach the failed messages. They are not among the figures.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<String>,
     /// Its trial without the series, so that a limit can judge it like any other. `None` in a record before 0.1.9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<crate::format::Trial>,
@@ -95,6 +98,10 @@ pub struct Drift {
 impl Hold {
     pub fn figure(&self, metric: Metric) -> Option<f64> {
         self.figures.get(metric.key()).copied()
+    }
+
+    pub fn has_failed(&self, metric: Metric) -> bool {
+        self.failed.iter().any(|key| key == metric.key())
     }
 
     /// Whether that figure leaves out the slowest messages.

@@ -36,7 +36,7 @@ pub fn table<'r>(keys: &[&str], rows: impl Iterator<Item = Row<'r>>) -> csv::Res
     let column = |key: &&str| if head.contains(key) { format!("sweep.{key}") } else { cell(key) };
     writer.write_record(head.map(str::to_owned).into_iter().chain(keys.iter().map(column)))?;
     for row in rows {
-        let bound = |index: usize| row.estimate.ci95.map_or_else(String::new, |ci95| ci95[index].to_string());
+        let bound = |index: usize| row.estimate.ci95.map_or_else(String::new, |ci95| figure(ci95[index]));
         let cells = [
             cell(row.run),
             cell(row.subject),
@@ -45,7 +45,7 @@ pub fn table<'r>(keys: &[&str], rows: impl Iterator<Item = Row<'r>>) -> csv::Res
             row.durability.to_owned(),
             cell(row.phase),
             row.metric.to_owned(),
-            row.estimate.median.to_string(),
+            figure(row.estimate.median),
             bound(0),
             bound(1),
             row.trials.to_string(),
@@ -53,6 +53,11 @@ pub fn table<'r>(keys: &[&str], rows: impl Iterator<Item = Row<'r>>) -> csv::Res
         writer.write_record(cells.into_iter().chain(row.swept.iter().map(|value| cell(value))))?;
     }
     text(writer)
+}
+
+/// A percentile that reaches the failed messages is infinite.
+fn figure(value: f64) -> String {
+    if value.is_finite() { value.to_string() } else { "failed".to_owned() }
 }
 
 /// A subject at one rate. The figures are medians over its trials.
@@ -78,7 +83,8 @@ pub fn curve_table<'r>(rows: impl Iterator<Item = CurveRow<'r>>) -> csv::Result<
         "kept_up",
     ])?;
     for row in rows {
-        let [p50, p95, p99] = row.latencies_us.map(|us| format!("{us:.3}"));
+        let [p50, p95, p99] =
+            row.latencies_us.map(|us| if us.is_finite() { format!("{us:.3}") } else { figure(us) });
         let delivered = format!("{:.1}", row.delivered_per_s);
         writer.write_record([
             cell(row.subject),

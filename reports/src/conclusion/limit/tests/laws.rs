@@ -10,8 +10,13 @@ use super::{
 use crate::{
     conclusion::{
         Conclusion, FindingKind, Objective, VerdictTable,
+        gate::ask,
         limit::{Judge, LimitOutcome, Measure},
+        summarize,
     },
+    export::{self, Format},
+    histograms::Histograms,
+    record::ComparisonVerdict,
     run::Run,
 };
 
@@ -110,7 +115,7 @@ fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pa
         let tables = [&runs[0], &runs[1]].map(VerdictTable::from_run);
         let judges = [0, 1].map(|at| Judge::new(&runs[at], &tables[at], &runs[at].subjects[0], &[]));
         let mut all = Vec::new();
-        for metric in Metric::all().map(|metric| judges[0].meaning(metric)) {
+        for metric in Metric::all().map(|metric| judges[0].figures.meaning(metric)) {
             all.extend(limits(metric).map(|(operator, limit)| (Measure::Metric(metric), operator, limit)));
         }
         // Slow is not behind: a delay of the first messages may well level the waits of a subject that fell behind.
@@ -123,7 +128,7 @@ fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pa
             // A wait that may have hidden an outage is no outage itself, so only that doubt may go away.
             let was_doubt =
                 measure == Measure::Metric(Metric::Unavailable) && before.outcome != LimitOutcome::Failed;
-            let passes = [&before, &after].map(|ruling| ruling.outcome == LimitOutcome::Passed);
+            let passes = [&before, &after].map(|verdict| verdict.outcome == LimitOutcome::Passed);
             assert!(
                 passes != [false, true] || was_doubt,
                 "seed {seed}, {measure:?} {operator:?} {limit}: {before:?}, then {after:?}"
@@ -195,7 +200,7 @@ fn no_limit_passes_where_the_answer_says_that_the_subject_failed_in_that_figure(
     let mut kinds = std::collections::BTreeSet::new();
     for seed in SEEDS {
         let run = Case::draw(seed).0.run();
-        for finding in Conclusion::from_run(&run).findings {
+        for finding in Conclusion::from_run(run.clone()).findings {
             let denied = match finding.kind() {
                 FindingKind::FellBehind => vec!["kept_up == 1".to_owned()],
                 FindingKind::Rejections | FindingKind::CallsFailed => {
@@ -221,6 +226,61 @@ fn no_limit_passes_where_the_answer_says_that_the_subject_failed_in_that_figure(
 }
 
 #[test]
+fn the_table_the_exports_and_a_gate_have_the_same_figure() {
+    let mut failed = 0;
+    for seed in SEEDS {
+        let (case, _) = Case::draw(seed);
+        let run = run(case.kind, &case.stories[..1], None);
+        let record = run.encode();
+        let exported = |format| export::to_string(&record, &Histograms::default(), format).unwrap();
+        let csv = exported(Format::Csv);
+        let bencher: serde_json::Value = serde_json::from_str(&exported(Format::Bencher)).unwrap();
+        for (metric, measure, factor) in [
+            (Metric::ResponseP50, "latency", 1e3),
+            (Metric::ResponseP95, "p95-latency", 1e3),
+            (Metric::Throughput, "throughput", 1.0),
+        ] {
+            let sign = if metric.better() == Direction::Lower { "<=" } else { ">=" };
+            let line = gate(&run, &[&format!("{} {sign} 1", metric.key())]);
+            let row =
+                csv.lines().find(|row| row.contains(&format!(",{},", metric.key()))).unwrap_or_default();
+            let in_csv = row.split(',').nth(7).unwrap_or_default();
+            let in_bencher = bencher["it/world/steady"][measure]["value"].as_f64();
+            let about = format!("seed {seed}: {line}, but {row}");
+            if line.figure.starts_with("beyond any limit") {
+                assert_eq!((in_csv, in_bencher), ("failed", None), "{about}");
+                failed += 1;
+            } else if let Some(value) = line.result.value {
+                assert_eq!((in_csv.parse(), in_bencher), (Ok(value), Some(value * factor)), "{about}");
+            }
+        }
+        let has_failed = gate(&run, &["p95 < 1min"]).figure.starts_with("beyond any limit");
+        let markdown = exported(Format::Markdown);
+        assert!(!has_failed || markdown.contains("| failed"), "seed {seed}: {markdown}");
+    }
+    assert!(failed > 5, "only {failed} figures have failed");
+}
+
+#[test]
+fn a_stored_record_is_concluded_as_it_was() {
+    for seed in SEEDS.take(21) {
+        let (case, mut dice) = Case::draw(seed);
+        let baseline = case.run();
+        let mut worse = case;
+        worse.harm(&mut dice);
+        let gates =
+            ["p95 < 25ms", "p95 <= 1.2x baseline", "error_share < 5%"].map(|text| text.parse().unwrap());
+        let mut record = worse.run().encode();
+        record.revise(|run| ask(run, &gates, Some(baseline))).unwrap();
+        let lines =
+            |record| Vec::from_iter(Conclusion::of_record(record).gates.all.iter().map(ToString::to_string));
+        let mut stored: crate::record::Run = serde_json::from_value(serde_json::json!(record)).unwrap();
+        stored.revise(|_| {});
+        assert_eq!((lines(&stored), &stored), (lines(&record), &record), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_percentile_is_that_of_all_messages_that_were_due() {
     for seed in SEEDS {
         let (case, _) = Case::draw(seed);
@@ -239,7 +299,7 @@ fn a_percentile_is_that_of_all_messages_that_were_due() {
             (Metric::EndToEndMax, 200),
         ] {
             let truth_us = all_us[rank - 1];
-            let [lowest, highest] = judge.rounds("steady", judge.meaning(metric))[0].1.range;
+            let [lowest, highest] = judge.rounds("steady", judge.figures.meaning(metric))[0].1.range;
             // A histogram has three digits.
             let is_exact = case.kind == Kind::WatchedService || lowest == highest;
             assert!(
@@ -248,4 +308,34 @@ fn a_percentile_is_that_of_all_messages_that_were_due() {
             );
         }
     }
+}
+
+#[test]
+fn harm_to_a_trial_never_turns_a_loser_into_a_winner() {
+    let mut losses = 0;
+    for seed in SEEDS {
+        let mut dice = Dice(seed);
+        let kind = dice.pick(&Kind::ALL);
+        let healthy = Case { kind, stories: vec![Story::healthy(); 3], has_hold: false };
+        let mut loser = healthy.clone();
+        for fate in loser.stories.iter_mut().flat_map(|story| &mut story.fates) {
+            if let Fate::Served(took_s) = fate {
+                *took_s += 0.05;
+            }
+        }
+        let rival =
+            queuebench_model::Subject { name: "rival".to_owned(), ..healthy.run().subjects.remove(0) };
+        let with_verdict = |case: &Case, wanted: ComparisonVerdict| {
+            let mut run = case.run();
+            run.subjects.push(rival.clone());
+            summarize(&mut run);
+            Vec::from_iter(run.comparisons.into_iter().filter(|it| it.verdict == wanted).map(|it| it.metric))
+        };
+        losses += with_verdict(&loser, ComparisonVerdict::Worse).len();
+        for _ in 0..=dice.below(6) {
+            loser.harm(&mut dice);
+        }
+        assert_eq!(with_verdict(&loser, ComparisonVerdict::Better), [""; 0], "seed {seed}");
+    }
+    assert!(losses > 50, "it lost only {losses} comparisons before the harm");
 }

@@ -110,7 +110,7 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
     summarize(&mut run);
     assert_eq!(run.verdicts.delivery, Some(DeliveryVerdict::Violated));
     let gate: crate::conclusion::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
-    assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
+    assert!(!gate.evaluate(&run, None).unwrap()[0].result.holds);
     assert!(warnings(&run, "offered-rate-not-reached").is_empty());
 }
 
@@ -202,7 +202,7 @@ fn differences(runs: u64, ratio: f64, busy: f64, seen: f64) -> u64 {
             }
             leave_out_disturbed(&mut run);
             let table = VerdictTable::from_run(&run);
-            let [a, b] = [0, 1].map(|at| table.figure(&run.subjects[at], PHASE, Metric::EndToEndP95));
+            let [a, b] = [0, 1].map(|at| table.figure(&run, &run.subjects[at], PHASE, Metric::EndToEndP95));
             let pair = a.compare(&b, Pairing::InRounds(Rule::Sequential)).unwrap();
             verdict = Some(pair.verdict);
             if is_decided(pair.ci95, pair.verdict) && short_of_calm_trials(&run, 6).is_empty() {

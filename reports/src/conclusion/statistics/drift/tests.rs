@@ -160,14 +160,14 @@ fn a_change_with_another_cause_is_no_drift() {
 }
 
 #[test]
-fn the_latency_of_a_hold_that_lacks_messages_is_a_lower_bound() {
+fn the_latency_of_a_hold_that_lacks_messages_has_failed() {
     let (mut run, _) = sample::run();
     let mut held = long_run(10, level);
     held.subjects[0].trials[0].edit(|trial| trial.not_received = 240);
     sample::attach(&mut run, &held);
     let hold = crate::run::Run::decode(&run).subjects.remove(1).hold.unwrap();
-    let is_bound = |metric| crate::words::hold::figure(&hold, metric).unwrap().starts_with("at least ");
-    assert_eq!([Metric::EndToEndP95, Metric::ResponseP95].map(is_bound), [true, false]);
+    let has_failed = |metric| crate::words::hold::figure(&hold, metric).unwrap() == "failed";
+    assert_eq!([Metric::EndToEndP95, Metric::ResponseP95].map(has_failed), [true, false]);
 }
 
 #[test]

@@ -1,15 +1,11 @@
 //! Measures the latency within a fault that only slows, and whether a backlog kept growing meanwhile.
 
-use queuebench_model::{MessageTimes, SlowedLatency};
+use queuebench_model::{BacklogSlice, MessageTimes, SlowedLatency, backlog_grows};
 
-use super::{Effect, Period, length, median};
+use super::{Effect, Period, length};
 
-/// The backlog is counted at so many moments in each half of the fault.
-const MOMENTS: u32 = 7;
-/// From the first half of a fault to the second, a backlog that grows steadily triples. One that is only in flight stays.
-const GROWTH: f64 = 2.0;
-/// A backlog must also gain so many seconds of the load. Random arrivals and short stalls cause less.
-const GAIN_LOAD_S: f64 = 0.25;
+/// The backlog is counted at so many moments of the fault.
+const SLICES: u32 = 12;
 
 impl Effect<'_> {
     /// `None` if the fault was too short to tell, or if none of its messages was served.
@@ -34,26 +30,28 @@ impl Effect<'_> {
         })
     }
 
-    /// The waits by due time cannot show this: the messages that are due last wait only until the fault ends.
     fn fell_behind(&self, fault: Period) -> bool {
         let bins = self.load.due_within(fault);
-        let waiting_at = |at_s: f64| {
-            let waiting =
-                bins.iter().filter(|bin| bin.first_s <= at_s && bin.last_s + bin.longest_delay_s() > at_s);
-            waiting.map(|bin| bin.counts.sent as f64).sum::<f64>()
-        };
-        let step_s = length(&fault) / f64::from(2 * MOMENTS);
-        let [earlier, later] = [0..MOMENTS, MOMENTS..2 * MOMENTS].map(|half| {
-            median(&Vec::from_iter(
-                half.map(|moment| waiting_at(fault[0] + (f64::from(moment) + 0.5) * step_s)),
-            ))
-        });
-        let due_per_s = bins.iter().map(|bin| bin.counts.sent as f64).sum::<f64>() / length(&fault);
-        // A single message in flight is no backlog, however low the rate.
-        let least_gain = (GAIN_LOAD_S * due_per_s).max(2.0);
-        earlier
-            .zip(later)
-            .is_some_and(|(earlier, later)| later >= GROWTH * earlier && later - earlier >= least_gain)
+        let Some(first) = bins.first() else { return false };
+        let slice_s = length(&fault) / f64::from(SLICES);
+        let mut slices = Vec::new();
+        for number in 1..=SLICES {
+            let end_s = f64::from(number) * slice_s;
+            let at_s = fault[0] + end_s;
+            let (mut due, mut waited_s, mut backlog) = (0, 0.0, 0.0);
+            for bin in bins.iter().filter(|bin| bin.first_s < at_s) {
+                if bin.first_s >= at_s - slice_s {
+                    due += bin.counts.sent;
+                    waited_s += bin.counts.sent as f64 * bin.longest_delay_s();
+                }
+                if bin.last_s + bin.longest_delay_s() > at_s {
+                    backlog += bin.counts.sent as f64;
+                }
+            }
+            slices.push(BacklogSlice { end_s, due, mean_wait_s: waited_s / due.max(1) as f64, backlog });
+        }
+        // The first messages of the fault meet no backlog yet, so their wait is the fault's own delay.
+        backlog_grows(&slices, first.longest_delay_s())
     }
 }
 

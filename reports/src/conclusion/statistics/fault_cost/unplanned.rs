@@ -26,6 +26,8 @@ const SAMPLES: usize = 32;
 const SAME_DELAY_SHARE: f64 = 0.1;
 /// A silence below the delay threshold counts only if so many requests became due in it. Fewer may all be slow by chance.
 const SILENT_REQUESTS_MIN: u64 = 50;
+/// In an outage the lag takes up all that becomes due. The broker is asked only now and then, so it may show this share.
+const LAG_SHARE: f64 = 0.25;
 /// An outage is measured against so many bins on each side, which bounds the work in a long trial.
 const BINS_AROUND: usize = 2_000;
 /// A service may take this long to reconnect and to fill its pipeline after an outage.
@@ -45,7 +47,8 @@ pub fn find_outages(trial: &mut Trial) {
     // A service reads on while we do not see it.
     let pauses_of_consumers = times.unread.iter().filter(|_| trial.service.is_none());
     let resumes_s = Vec::from_iter(pauses_of_consumers.map(|[_, to]| seconds(*to)));
-    let set_aside = keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards);
+    let set_aside =
+        keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards, reported_lag(trial));
 
     let lasting = load.gaps.parts.iter().flat_map(|part| &part.gaps).filter(|gap| length(gap) >= LASTING_S);
     let mut suspects = joined(lasting.copied().collect(), 0.0);
@@ -69,6 +72,13 @@ pub fn find_outages(trial: &mut Trial) {
         phase.silence =
             Some(Silence { suspect_s: within_s(&unexplained), with_steps_s: within_s(&with_steps) });
     }
+}
+
+/// The largest lag of a service that only its broker tells of. `None` if the broker did not always tell it.
+fn reported_lag(trial: &Trial) -> Option<u64> {
+    let group = trial.service.as_ref()?.group.as_ref()?;
+    let is_known = !group.is_lag_unknown && !trial.has_results() && !trial.may_fail_unseen();
+    is_known.then_some(group.largest_lag)
 }
 
 /// Takes out the short outages of a service that follow another at once.
@@ -128,6 +138,7 @@ fn keep_unexplained_gaps(
     own_pauses: &OwnPauses,
     resumes_s: &[f64],
     shards: usize,
+    reported_lag: Option<u64>,
 ) -> SetAside {
     for part in &mut load.gaps.parts {
         part.gaps.sort_by(|a, b| a[0].total_cmp(&b[0]));
@@ -144,7 +155,7 @@ fn keep_unexplained_gaps(
         let side = side_of(part.part);
         let of_side = if side == Side::Publishing { published } else { delivered };
         let sparseness = (of_side as f64 / part.served.max(1) as f64).max(1.0);
-        let history = History { load, part, side, sparseness, shards };
+        let history = History { load, part, side, sparseness, shards, reported_lag };
         let mut unexplained = Vec::new();
         let mut shortest_s = f64::INFINITY;
         for gap in &part.gaps {
@@ -187,6 +198,7 @@ struct History<'l> {
     /// It gets one message in so many.
     sparseness: f64,
     shards: usize,
+    reported_lag: Option<u64>,
 }
 
 impl History<'_> {
@@ -194,7 +206,18 @@ impl History<'_> {
     fn explains(&self, gap: Period) -> bool {
         // One late message is no outage.
         let is_sparse = length(&gap) < 2.0 * self.sparseness * self.load.spacing_s(&episode(gap));
-        is_sparse || self.waits_for_its_turn(gap) || self.has_only_slowed(gap)
+        is_sparse
+            || self.waits_for_its_turn(gap)
+            || self.has_only_slowed(gap)
+            || self.has_worked_out_of_order(gap)
+    }
+
+    /// A group's position stands still behind one slow message. Its lag then shows that it finished the later ones.
+    fn has_worked_out_of_order(&self, gap: Period) -> bool {
+        let due: u64 = self.load.due_within(gap).iter().map(|bin| bin.counts.sent).sum();
+        let due_of_part = due as f64 / self.sparseness;
+        self.side == Side::Delivering
+            && self.reported_lag.is_some_and(|lag| (lag as f64) < LAG_SHARE * due_of_part)
     }
 
     /// The longest delay in a bin; `None` if none of its messages was served.

@@ -4,7 +4,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::{tests::p95, *};
-use crate::{conclusion::statistics::is_decided, sample::normal};
+use crate::{
+    conclusion::{
+        limit::baseline::{fewest_beyond_noise, noise},
+        statistics::is_decided,
+    },
+    sample::normal,
+};
 
 /// How trials vary.
 #[derive(Clone, Copy, Debug)]
@@ -40,17 +46,24 @@ fn interval(after: &[f64], before: &[f64]) -> [f64; 2] {
     p95(after).compare(&p95(before), Pairing::AcrossRuns).unwrap().ci95.unwrap()
 }
 
+fn gate_fails(after: &[f64], before: &[f64]) -> bool {
+    let [low, high] = interval(after, before);
+    let widened = LIMIT * median(before).unwrap() * noise(before, Direction::Lower);
+    let beyond_noise = after.iter().filter(|value| **value > widened).count();
+    low > LIMIT || high > LIMIT && beyond_noise >= fewest_beyond_noise(after.len())
+}
+
 fn gate_failures(runs: u64, noise: Noise, trials: usize, ratio: f64) -> f64 {
-    percent(runs, |rng| {
-        interval(&noise.trials(trials, ratio, rng), &noise.trials(trials, 1.0, rng))[0] > LIMIT
-    })
+    percent(runs, |rng| gate_fails(&noise.trials(trials, ratio, rng), &noise.trials(trials, 1.0, rng)))
 }
 
 #[test]
 fn a_gate_catches_a_twofold_slow_down_and_spares_an_unchanged_build() {
     for trials in [3, 5] {
         assert!(gate_failures(4_000, USUAL, trials, 2.0) >= 95.0);
-        assert!(gate_failures(4_000, USUAL, trials, 1.0) < 1.0);
+        // Two trials that something unseen has slowed look like a change.
+        assert!(gate_failures(4_000, USUAL, trials, 1.0) < 8.0);
+        assert!(gate_failures(4_000, Noise { spread: 0.03, disturbed: 0.0 }, trials, 1.0) < 0.5);
     }
 }
 
@@ -71,21 +84,25 @@ fn long_check_error_rates_of_gates() {
                 "{noise:?}, {trials} trials: the gate fails {unchanged:.1} % unchanged, {little:.0} % at 1.3x, \
                  {twofold:.1} % at 2x and {fivefold:.1} % at 5x; {twins:.1} % of twins differ"
             );
-            assert!(unchanged < 10.0 && fivefold > 75.0);
+            assert!(unchanged < 20.0 && fivefold > 75.0);
         }
     }
     for before in [3, 5] {
         let [unchanged, twofold] = [1.0, 2.0].map(|ratio| {
             percent(RUNS / 4, |rng| {
                 let (before, after) = (USUAL.trials(before, 1.0, rng), USUAL.trials(30, ratio, rng));
-                let mut looks = (TRIALS_MIN..=after.len()).map(|count| interval(&after[..count], &before));
-                looks.find(|[low, high]| *low > LIMIT || *high <= LIMIT).is_some_and(|[low, _]| low > LIMIT)
+                let is_decided = |count: &usize| {
+                    let [low, high] = interval(&after[..*count], &before);
+                    low > LIMIT || high <= LIMIT
+                };
+                let count = (TRIALS_MIN..=after.len()).find(is_decided).unwrap_or(after.len());
+                gate_fails(&after[..count], &before)
             })
         });
         println!(
             "auto against {before} trials: the gate fails {unchanged:.1} % unchanged, {twofold:.1} % at 2x"
         );
-        assert!(unchanged < 1.5 && twofold >= 95.0);
+        assert!(unchanged < 8.0 && twofold >= 95.0);
     }
 }
 

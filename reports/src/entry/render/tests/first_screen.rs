@@ -145,7 +145,10 @@ fn a_fault_leads_with_its_timeline_and_with_all_who_did_not_recover() {
     );
     let gate: Gate = "*.steady-10k.unavailable_us < 60s".parse().unwrap();
     let results = gate.evaluate(&run, None).unwrap();
-    assert!(!results[1].holds && results[2].holds, "a lower bound proves no limit: {results:?}");
+    assert!(
+        !results[1].result.holds && results[2].result.holds,
+        "a lower bound proves no limit: {results:?}"
+    );
     run.subjects[0].trials[0].set_not_verified("it did not answer");
     run.subjects[3].trials[0].delivery.verdict = crate::record::DeliveryVerdict::Violated;
     assert_in_order(&top(&mut run), &["broke", "not verified", fates, "</header>"]);
@@ -174,11 +177,11 @@ fn captions_and_the_load_name_work_failures_and_events() {
 #[test]
 fn only_a_failed_gate_stands_above_the_answer() {
     let (mut run, _) = sample::run();
-    run.gates = "*.steady-2k.response_p95_us < 2ms".parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
+    crate::gate::add_gate(&mut run, "*.steady-2k.response_p95_us < 2ms", None);
     let [page, _, markdown] = everywhere(&mut run);
-    assert_in_order(&page, &["<h1", "Gate failed", "ms for kafka in", "ms for composite in", "</header"]);
+    assert_in_order(&page, &["<h1", "Gate failed", "for kafka in", "for composite in", "</header"]);
     assert_in_order(&markdown, &["Gate failed", "| system"]);
-    assert!(!page.contains("ms for nats"));
+    assert!(!page.contains("for nats in"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use queuebench_model::{Disturbance, Metered, Metric, Verdict};
 use queuebench_reports::conclusion::Conclusion;
-use queuebench_reports::gate::results_of_all;
+use queuebench_reports::gate::{self, Gate};
 use queuebench_reports::objective::Objective;
 use queuebench_reports::run::Run;
 use serde_json::Value;
@@ -41,7 +41,7 @@ pub(super) fn run(case: &Case) -> Checked {
     let truth = Truth::from_messages(case, &messages);
     let mut check = Check { case, messages: &messages, truth, run: &run, checked: Checked::default() };
     let record = run.encode();
-    let conclusion = serde_json::to_value(Conclusion::from_run(&Run::decode(&record))).unwrap();
+    let conclusion = serde_json::to_value(Conclusion::from_run(Run::decode(&record))).unwrap();
     for index in 0..case.phases.len() {
         let found = &conclusion["subjects"][0]["phases"][name(index)];
         check.keeping_up(index, found);
@@ -81,9 +81,11 @@ impl Check<'_> {
 
     /// A gate whose limit is finer than the run can show passes as not decided. It says so, and so has a count of its own.
     fn require_failure(&mut self, topic: &'static str, gate: &str) {
-        let results = results_of_all(&[gate.parse().unwrap()], self.run, None).unwrap();
+        let mut run = self.run.clone();
+        gate::ask(&mut run, &[gate.parse::<Gate>().unwrap()], None).unwrap();
+        let results = Conclusion::from_run(run).gates.all;
         self.checked.gates += 1;
-        match (results[0].holds, results[0].value) {
+        match (results[0].result.holds, results[0].result.value) {
             (true, Some(_)) => self.note(Mistake::FalsePass, topic, results[0].to_string()),
             (true, None) => self.checked.undecided_passes += 1,
             (false, _) => {}

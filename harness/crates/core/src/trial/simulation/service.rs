@@ -181,7 +181,7 @@ fn conclude(case: &Case, mut run: Run, limit_s: f64) -> Conclusion {
     Objective { conditions, phase: "steady".to_owned(), rate_per_s, worker_limit_per_s: None }
         .describe(&mut run.subjects[0]);
     summarize(&mut run);
-    Conclusion::from_run(&Run::decode(&run.encode()))
+    Conclusion::from_run(Run::decode(&run.encode()))
 }
 
 /// What is wrong with the conclusion, and whether a sound service has passed.

@@ -86,7 +86,7 @@ fn the_answer_and_the_table_have_both_latencies_and_the_released_gates_still_jud
     let text = summary_within(&run, None, 80).split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains("nats: slow link 203 ms 2.00 ms 1,500 delayed 0.2 s by its end"), "{text}");
     let holds = |gate: &str| {
-        format!("*.steady-10k.{gate}").parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds
+        format!("*.steady-10k.{gate}").parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].result.holds
     };
     for [metric, above, below] in [
         ["fault_p95_us", "250ms", "150ms"],

@@ -1,6 +1,6 @@
 //! Deploys a simulated service while its broker goes on.
 
-use queuebench_reports::{conclusion::summarize, gate, run::Run};
+use queuebench_reports::{conclusion::summarize, gate};
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::case::{Case, Health, Results};
@@ -49,9 +49,8 @@ fn line_of_gate(stalls_s: &[[f64; 2]]) -> String {
     }
     let mut run = super::run(&case, &messages);
     summarize(&mut run);
-    let results = gate::results_of_all(&["unavailable < 10s".parse().unwrap()], &run, None);
-    gate::store(&mut run, &results);
-    gate::Explained::all(&Run::decode(&run.encode()))[0].to_string()
+    let gate: gate::Gate = "unavailable < 10s".parse().unwrap();
+    gate.evaluate(&run.encode(), None).unwrap()[0].to_string()
 }
 
 #[test]

@@ -2,23 +2,23 @@
 
 use queuebench_model::{
     FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Subject, Trial, Unfollowed, Unit, Until,
-    recovery::phase_of,
 };
 
-use super::{Judge, Measure, Reading, failures::Failures, not_measured::not_measured};
+use super::{Reading, clock_error_us, failures::Failures, not_measured::not_measured};
 use crate::{
     conclusion::{parts, table::keeping_up_in_trial},
     run::Run,
-    text::{Scale, span},
+    text::{Scale, count},
 };
 
-pub(super) const LACKS_TRIALS: &str = "a trial failed or ended early; the run's log.txt says why";
-pub(super) const FROM_BROKER: &str =
+pub(in crate::conclusion) const LACKS_TRIALS: &str =
+    "a trial failed or ended early; the run's log.txt says why";
+pub(in crate::conclusion) const FROM_BROKER: &str =
     "it is known from the service's broker alone; name its results with --results";
 const UNCLEAR_TREND: &str = "its backlog shows no clear trend; make the load longer";
 
 impl Reading {
-    pub(super) fn of_keeping_up(kept_up: Option<KeptUp>) -> Self {
+    pub(in crate::conclusion) fn of_keeping_up(kept_up: Option<KeptUp>) -> Self {
         match kept_up {
             Some(KeptUp::Yes) => Self::exact(1.0),
             Some(KeptUp::No) => Self::exact(0.0),
@@ -28,8 +28,7 @@ impl Reading {
     }
 
     /// A hold of 0.1.8 or earlier has only its figures. `None` if it lacks this one.
-    pub(super) fn of_earlier_hold(hold: &Hold, measure: Measure) -> Option<Self> {
-        let Measure::Metric(metric) = measure else { return Some(Self::of_keeping_up(Some(hold.kept_up?))) };
+    pub(in crate::conclusion) fn of_earlier_hold(hold: &Hold, metric: Metric) -> Option<Self> {
         let mut reading = Self::exact(hold.figure(metric)?);
         if hold.is_lower_bound(metric) {
             reading.widen(f64::INFINITY, "messages did not arrive; run it again with this version");
@@ -39,45 +38,15 @@ impl Reading {
 }
 
 /// One phase of one trial, with the failures that count for a figure.
-pub(super) struct Observed<'r> {
+pub(in crate::conclusion) struct Observed<'r> {
     pub(super) run: &'r Run,
     pub(super) trial: &'r Trial,
     pub(super) phase: &'r Phase,
     pub(super) failures: Failures,
 }
 
-impl Judge<'_> {
-    pub(super) fn read(&self, trial: &Trial, phase: &Phase, measure: Measure) -> Reading {
-        let failures = if measure.ends_at_response() {
-            self.failed_requests(trial, phase)
-        } else {
-            self.failed_deliveries(trial, phase)
-        };
-        let observed = Observed { run: self.run, trial, phase, failures };
-        let mut reading = match measure {
-            Measure::Metric(metric) => observed.read(self.subject, metric),
-            _ => Reading::of_keeping_up(observed.kept_up()),
-        };
-        if trial.cut_short.is_some() {
-            // A part of the load can show that it fell behind or that the largest figure is too high, and nothing else.
-            if measure == Measure::KeptUp && reading.value == Some(0.0) {
-                return reading;
-            }
-            reading = if measure.is_largest() { reading } else { Reading::unknown(LACKS_TRIALS) };
-            reading.widen(f64::INFINITY, LACKS_TRIALS);
-        } else if failures.total() > failures.unproven {
-            reading.harm.get_or_insert_with(|| observed.failed());
-        } else if let Some(outage) = observed.outages().next() {
-            reading
-                .harm
-                .get_or_insert_with(|| format!("the trial had an outage of {}", span(outage.length_s)));
-        }
-        reading
-    }
-}
-
 impl Observed<'_> {
-    fn kept_up(&self) -> Option<KeptUp> {
+    pub(in crate::conclusion) fn kept_up(&self) -> Option<KeptUp> {
         keeping_up_in_trial(self.run, self.trial, self.phase).map(|found| found.kept_up)
     }
 
@@ -85,18 +54,23 @@ impl Observed<'_> {
         self.failures.words(self.run.counted().many())
     }
 
-    fn read(&self, subject: &Subject, metric: Metric) -> Reading {
+    /// The failed messages in words, unless all of them may be our doing.
+    pub(in crate::conclusion) fn proven_failures(&self) -> Option<String> {
+        if self.failures.total() > self.failures.unproven { Some(self.failed()) } else { None }
+    }
+
+    /// Whether a service's broker tells only what it has handed out.
+    pub(in crate::conclusion) fn hides_work(&self) -> bool {
+        self.phase.watched.is_some_and(|watched| watched.hides_work)
+    }
+
+    pub(super) fn read(&self, subject: &Subject, metric: Metric) -> Reading {
         let Self { trial, phase, failures, .. } = *self;
-        let has_fault = trial.faults.iter().any(|fault| phase_of(trial, fault) == Some(phase));
-        if metric == Metric::Unavailable && !has_fault {
-            return self.unavailable();
-        }
         let measured = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite());
         let mut reading =
             measured.map_or_else(|| not_measured(subject, trial, phase, metric), Reading::exact);
         if let Some(quantile) = metric.quantile() {
             self.count_failures(&mut reading, metric, quantile);
-            self.count_outlier(&mut reading, metric);
         }
         let Some(value) = reading.value else { return reading };
         let doubt = format!("{}; mend that, or allow it with a limit on error_share", self.failed());
@@ -111,7 +85,10 @@ impl Observed<'_> {
             Metric::Errors => reading.widen(value + open, &doubt),
             Metric::ErrorShare => {
                 let due = (phase.ended() + phase.unsent) as f64;
-                reading.widen((phase.errors + phase.unknown + phase.unsent) as f64 / due, &doubt);
+                if trial.service.is_some() && !self.run.profile.only_publishes {
+                    self.add_failures_of_service(&mut reading);
+                }
+                reading.widen(reading.range[0] + phase.unsent as f64 / due, &doubt);
             }
             Metric::Received if trial.service.is_some() => self.add_work_under_way(&mut reading),
             Metric::Lag => {
@@ -182,8 +159,37 @@ impl Observed<'_> {
         }
     }
 
+    /// A service also fails the messages that its broker took, and that it gave no result for.
+    fn add_failures_of_service(&self, reading: &mut Reading) {
+        let Self { trial, phase, .. } = *self;
+        let with_missing =
+            (phase.errors + phase.unknown + trial.missing_in(phase)) as f64 / phase.ended() as f64;
+        if trial.lacks_messages() {
+            reading.widen(with_missing, "messages are missing; mend the cause that the summary names");
+        } else if trial.sees_failures() {
+            reading.raise(with_missing);
+        }
+        if !trial.sees_failures() || !trial.has_results() && trial.may_fail_unseen() {
+            reading.widen(1.0, &self.why_work_is_hidden());
+        }
+    }
+
     /// A group or a topic that stands out must meet a limit by itself. Those that are alike are judged together.
-    fn count_outlier(&self, reading: &mut Reading, metric: Metric) {
+    pub(in crate::conclusion) fn raise_to_worst_part(&self, reading: &mut Reading, metric: Metric) {
+        let Some(quantile) = metric.quantile() else { return };
+        let counts_failures = self.failures.refused + self.failures.unanswered > 0;
+        if counts_failures
+            && Until::for_metric(metric).is_some()
+            && let Some((breakdown, part)) = parts::most_failing(self.phase)
+            && part.failed_share() > 1.0 - quantile
+            && !reading.has_failed()
+        {
+            let name = parts::name(breakdown, part);
+            let sent = part.failed + part.latency_us.count;
+            reading.raise(f64::INFINITY);
+            reading.harm =
+                Some(format!("{name} failed {} of its {} messages", count(part.failed), count(sent)));
+        }
         let Some((breakdown, part)) = parts::worst(self.phase, metric) else { return };
         let figure_us = Until::percentile(metric, &part.latency_us);
         if figure_us > reading.range[0] {
@@ -198,7 +204,7 @@ impl Observed<'_> {
         if let Some(earliest_us) = metric.earliest(phase) {
             reading.widen_down(earliest_us, &self.why_work_is_hidden());
             reading.is_coarse = true;
-            if phase.watched.is_some_and(|watched| watched.hides_work) {
+            if self.hides_work() {
                 reading.widen(f64::INFINITY, &self.why_work_is_hidden());
             }
         }
@@ -209,10 +215,8 @@ impl Observed<'_> {
             );
             reading.is_coarse = true;
         }
-        let error_us = phase.clocks.error_us();
-        if error_us == 0.0
-            || !(metric.is_end_to_end() || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99))
-        {
+        let error_us = clock_error_us(phase, metric);
+        if error_us == 0.0 {
             return;
         }
         let advice = if phase.clocks.is_through_runner {
@@ -244,7 +248,7 @@ impl Observed<'_> {
             Some(KeptUp::NotDecided) => reading.widen(all_per_s, UNCLEAR_TREND),
             _ => {}
         }
-        if phase.watched.is_some_and(|watched| watched.hides_work) {
+        if self.hides_work() {
             reading.widen_down(0.0, &self.why_work_is_hidden());
         }
     }

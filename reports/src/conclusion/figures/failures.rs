@@ -2,18 +2,17 @@
 
 use queuebench_model::{Doubt, LoadVerdict, Phase, Trial, condition::LedgerCount};
 
-use super::Judge;
+use super::Figures;
 use crate::{
     conclusion::table::{held_consumers_back, unanswered},
-    run::SubjectKind,
     text::{and, count},
 };
 
 /// Those that the user planned or allowed are only in `left_out`.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Failures {
-    pub(super) refused: u64,
-    pub(super) unanswered: u64,
+pub(in crate::conclusion) struct Failures {
+    pub(in crate::conclusion) refused: u64,
+    pub(in crate::conclusion) unanswered: u64,
     pub(super) unsent: u64,
     /// Summed over the consumer groups, as is the next.
     pub(super) undelivered: u64,
@@ -26,12 +25,28 @@ pub(super) struct Failures {
     due: u64,
 }
 
-impl Judge<'_> {
-    /// Up to the response.
-    pub(super) fn failed_requests(&self, trial: &Trial, phase: &Phase) -> Failures {
-        let allows = |failed| self.grants.allow_failures(&phase.name, failed, phase.ended());
+impl Figures<'_> {
+    /// How many requests were refused, and how many got no answer, as far as no limit allows them.
+    pub(in crate::conclusion) fn requests_not_carried(&self, trial: &Trial, phase: &Phase) -> (u64, u64) {
+        if self.grants.allow_error_share(&phase.name, phase.errors + phase.unknown, phase.ended()) {
+            return (0, 0);
+        }
         let mut refused = phase.errors;
+        if self.grants.allow_errors(&phase.name, refused)
+            || self.grants.allow_count(LedgerCount::Rejected, trial.delivery.rejected.max(refused))
+        {
+            refused = 0;
+        }
         let mut without_answer = unanswered(trial, phase);
+        if self.grants.allow_count(LedgerCount::Unknown, trial.delivery.unknown.max(without_answer)) {
+            without_answer = 0;
+        }
+        (refused, without_answer)
+    }
+
+    /// Up to the response. A request that a planned fault hit is part of that fault's cost, and not of the latency.
+    pub(in crate::conclusion) fn failed_requests(&self, trial: &Trial, phase: &Phase) -> Failures {
+        let (mut refused, mut without_answer) = self.requests_not_carried(trial, phase);
         if trial.faults.iter().any(|fault| fault.start_s < phase.end_s) {
             // A record before 0.1.5 does not tell which requests its faults hit.
             let hit = |of: fn(&queuebench_model::MessagesHit) -> u64| match &trial.fault_costs[..] {
@@ -41,18 +56,7 @@ impl Judge<'_> {
             refused = refused.saturating_sub(hit(|hit| hit.rejected));
             without_answer = without_answer.saturating_sub(hit(|hit| hit.unknown));
         }
-        let are_all_allowed = allows(phase.errors + phase.unknown);
-        if are_all_allowed
-            || self.grants.allow_count(LedgerCount::Rejected, trial.delivery.rejected.max(refused))
-        {
-            refused = 0;
-        }
-        if are_all_allowed
-            || self.grants.allow_count(LedgerCount::Unknown, trial.delivery.unknown.max(without_answer))
-        {
-            without_answer = 0;
-        }
-        let is_busy = phase.is_disturbed() && SubjectKind::from_subject(self.subject).sees_its_work;
+        let is_busy = phase.is_disturbed() && self.kind.sees_its_work;
         let may_be_ours = is_busy || phase.load_verdict == LoadVerdict::GeneratorLimited;
         Failures {
             refused,
@@ -69,7 +73,7 @@ impl Judge<'_> {
     /// Up to the consumers.
     pub(super) fn failed_deliveries(&self, trial: &Trial, phase: &Phase) -> Failures {
         let mut all = self.failed_requests(trial, phase);
-        if !SubjectKind::from_subject(self.subject).has_consumers {
+        if !self.kind.has_consumers {
             return all;
         }
         all.copies = self.run.profile.consumer_groups.max(1);

@@ -1,4 +1,4 @@
-//! A figure as a limit sees it: the range in which the truth lies, and why that is no single value.
+//! A figure with the range in which the truth lies, and why that is no single value.
 
 use queuebench_model::{Direction, Unit};
 
@@ -26,13 +26,11 @@ pub(crate) struct Reading {
     pub(crate) left_out: u64,
     /// Whether only a service's broker or its first results tell it. More trials do not narrow such a range.
     pub(crate) is_coarse: bool,
-    /// Whether it is exact, and the figure that the table has too.
-    pub(crate) is_as_measured: bool,
 }
 
 impl Reading {
     pub(crate) fn exact(value: f64) -> Self {
-        Self { value: Some(value), range: [value; 2], doubt: None, is_as_measured: true, ..Self::unknown("") }
+        Self { value: Some(value), range: [value; 2], doubt: None, ..Self::unknown("") }
     }
 
     pub(crate) fn unknown(doubt: &str) -> Self {
@@ -44,7 +42,6 @@ impl Reading {
             place: None,
             left_out: 0,
             is_coarse: false,
-            is_as_measured: false,
         }
     }
 
@@ -52,17 +49,21 @@ impl Reading {
         self.value.is_some() || self.range != ANY
     }
 
+    /// Whether it is beyond any limit, as a percentile is that reaches the failed messages.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.range[0].is_infinite()
+    }
+
     /// Moves the whole figure to a higher one, which may be infinite.
     pub(super) fn raise(&mut self, value: f64) {
         if value > self.range[0] {
             self.value = if value.is_finite() { Some(value) } else { self.value };
             self.range = [value, self.range[1].max(value)];
-            self.is_as_measured = false;
         }
     }
 
     /// Lets the range reach up to a value. The doubt that widens it last is the one to name.
-    pub(super) fn widen(&mut self, highest: f64, doubt: &str) {
+    pub(in crate::conclusion) fn widen(&mut self, highest: f64, doubt: &str) {
         self.widen_to([self.range[0], self.range[1].max(highest)], doubt);
     }
 
@@ -77,12 +78,11 @@ impl Reading {
         if range != self.range {
             self.range = range;
             self.doubt = Some(doubt.to_owned());
-            self.is_as_measured = false;
         }
     }
 
     /// A trial without the figure might have had the worst one. So it can keep a limit from passing, but fails none.
-    pub(super) fn median(trials: &[Self], better: Direction) -> Self {
+    pub(in crate::conclusion) fn median(trials: &[Self], better: Direction) -> Self {
         let trials = &Vec::from_iter(trials);
         let known = Vec::from_iter(trials.iter().copied().filter(|trial| trial.is_known()));
         let missing = trials.iter().find(|trial| !trial.is_known());
@@ -103,7 +103,6 @@ impl Reading {
             place: None,
             left_out: known.iter().map(|trial| trial.left_out).sum(),
             is_coarse: known.iter().any(|trial| trial.is_coarse),
-            is_as_measured: known.iter().all(|trial| trial.is_as_measured),
         };
         if let Some(doubt) = missing.and_then(|trial| trial.doubt.as_deref()) {
             let doubt = format!("only {} of {} trials have it: {doubt}", known.len(), trials.len());

@@ -9,7 +9,7 @@ use queuebench_model::{
     condition::{self, Condition, LedgerCount, Limit, Target, matches_name, matches_pair},
 };
 
-use crate::run::Run;
+use crate::{conclusion::gate::GateVerdicts, run::Run};
 
 /// The limits that apply to one subject.
 pub(crate) struct Grants {
@@ -24,10 +24,19 @@ impl Grants {
         let of_search = run.capacity.iter().flat_map(|search| &search.slo);
         let texts = of_objective.chain(of_search).chain(&subject.allowances).chain(further);
         let mut limits = Vec::from_iter(texts.filter_map(|text| condition::gate(text).ok()));
-        for result in run.gates.iter().filter(|result| result.subject == subject.name) {
-            // The result has the figure that a multiple of the baseline came to.
-            if let (Ok(gate), Some(limit)) = (condition::gate(&result.gate), result.limit) {
-                limits.push(Condition { limit: Limit::Value(limit), ..gate });
+        for asked in &run.asked {
+            let Ok(gate) = condition::gate(&asked.gate) else { continue };
+            let Limit::Baseline(times) = gate.limit else {
+                limits.push(gate);
+                continue;
+            };
+            for figure in asked.baseline.iter().filter(|figure| figure.subject == subject.name) {
+                limits.push(Condition { limit: Limit::Value(times * figure.value), ..gate.clone() });
+            }
+            for result in asked.judged_earlier.iter().filter(|result| result.subject == subject.name) {
+                limits.extend(
+                    result.limit.map(|limit| Condition { limit: Limit::Value(limit), ..gate.clone() }),
+                );
             }
         }
         Self { subject: subject.name.clone(), limits }
@@ -54,10 +63,14 @@ impl Grants {
         })
     }
 
-    /// Whether so many of a phase's requests may fail.
-    pub(super) fn allow_failures(&self, phase: &str, failed: u64, ended: u64) -> bool {
+    /// `failed` counts both the rejected and the unanswered requests.
+    pub(super) fn allow_error_share(&self, phase: &str, failed: u64, ended: u64) -> bool {
         self.allow_figure(Metric::ErrorShare, Some(phase), failed as f64 / ended.max(1) as f64)
-            || self.allow_figure(Metric::Errors, Some(phase), failed as f64)
+    }
+
+    /// `errors` counts only rejections, so a limit on it allows no request to go without an answer.
+    pub(super) fn allow_errors(&self, phase: &str, rejected: u64) -> bool {
+        self.allow_figure(Metric::Errors, Some(phase), rejected as f64)
     }
 
     /// Whether a trial may lack the messages that it lost, as a service with a filter does.
@@ -69,7 +82,9 @@ impl Grants {
         }
         let lost = trial.delivery.lost;
         let allows = |phase, missing: u64, all: u64| {
-            self.allow_figure(Metric::MissingShare, phase, missing as f64 / all.max(1) as f64)
+            let share = missing as f64 / all.max(1) as f64;
+            self.allow_figure(Metric::MissingShare, phase, share)
+                || trial.sees_failures() && self.allow_figure(Metric::ErrorShare, phase, share)
         };
         // A gate cannot name a warm-up, a probe or a step of a curve. Those have the share of their whole trial.
         let missing_in = |phase: &Phase| trial.missing_in(phase);
@@ -92,9 +107,10 @@ impl Grants {
 /// Whether the failed calls of a load test's operation are within a limit of the user's, or a gate has failed for them.
 ///
 /// No gate can name a warm-up, so its calls count towards the limit of each measured phase.
-pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject) -> bool {
+pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject, gates: &GateVerdicts) -> bool {
     let grants = Grants::for_subject(run, subject, &[]);
-    let is_judged = run.gates.iter().filter(|gate| gate.subject == subject.name).any(|gate| {
+    let results = gates.all.iter().map(|verdict| &verdict.result);
+    let is_judged = results.filter(|gate| gate.subject == subject.name).any(|gate| {
         gate.metric == LedgerCount::Rejected.key() || !gate.holds && gate.metric.starts_with("error")
     });
     let is_allowed = |trial: &Trial| {
@@ -102,11 +118,9 @@ pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject) -> bool {
         let failed_in = |phase: &Phase| phase.errors + phase.unknown;
         let allows = |phase: &Phase| {
             let with_warm_up = || trial.phases.iter().filter(|other| !other.measured).chain([phase]);
-            grants.allow_failures(
-                &phase.name,
-                with_warm_up().map(failed_in).sum(),
-                with_warm_up().map(Phase::ended).sum(),
-            )
+            let failed = with_warm_up().map(failed_in).sum();
+            let ended = with_warm_up().map(Phase::ended).sum();
+            grants.allow_error_share(&phase.name, failed, ended) || grants.allow_errors(&phase.name, failed)
         };
         measured().any(allows) && measured().all(|phase| failed_in(phase) == 0 || allows(phase))
     };
@@ -125,8 +139,8 @@ pub fn judged<'t>(run: &Run, subject: &str, trial: &'t Trial) -> Cow<'t, Trial> 
     if judged.is_broken() == trial.is_broken() { Cow::Borrowed(trial) } else { Cow::Owned(judged) }
 }
 
-/// Gives every trial that verdict. Returns whether any has changed.
-pub(in crate::conclusion) fn judge_all(run: &mut Run) -> bool {
+/// Gives every trial that verdict.
+pub(in crate::conclusion) fn judge_all(run: &mut Run) {
     let mut changed = Vec::new();
     for (at, subject) in run.subjects.iter().enumerate() {
         for (index, trial) in subject.trials.iter().enumerate() {
@@ -135,11 +149,9 @@ pub(in crate::conclusion) fn judge_all(run: &mut Run) -> bool {
             }
         }
     }
-    let has_changed = !changed.is_empty();
     for (at, index, trial) in changed {
         run.subjects[at].trials[index] = trial;
     }
-    has_changed
 }
 
 #[cfg(test)]

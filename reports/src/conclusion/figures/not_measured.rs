@@ -5,8 +5,8 @@ use queuebench_model::{
     recovery::{phase_of, recovery_after},
 };
 
-use super::Reading;
-use crate::conclusion::statistics::by_round;
+use super::{Figures, Reading};
+use crate::run::Run;
 
 pub(super) fn not_measured(subject: &Subject, trial: &Trial, phase: &Phase, metric: Metric) -> Reading {
     let mut faults = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
@@ -49,8 +49,16 @@ fn gauge(metric: Metric) -> Option<Gauge> {
 }
 
 /// Why no trial has this cost; `None` for another metric, and if a trial has it.
-pub(crate) fn why_not_measured(subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
-    let gauge = gauge(metric).filter(|_| by_round(subject, phase, metric).is_empty())?;
+pub(crate) fn why_not_measured(
+    run: &Run,
+    subject: &Subject,
+    phase: &str,
+    metric: Metric,
+) -> Option<&'static str> {
+    let gauge = gauge(metric)?;
+    if !Figures::new(run, subject).by_round(phase, metric).is_empty() {
+        return None;
+    }
     let (trial, measured) = subject.counted(phase).next()?;
     Some(why_no_cost(subject, trial, measured, gauge))
 }
