@@ -3,7 +3,7 @@
 
 # Debian with OpenSSL and CA certificates, for brokers behind TLS.
 ARG BASE=buildpack-deps:bookworm-curl
-ARG RUST=rust:1.95.0-bookworm
+ARG RUST=rust:1.100.1-bookworm
 ARG KUBECTL=registry.k8s.io/kubectl:v1.34.1
 
 FROM ${KUBECTL} AS kubectl

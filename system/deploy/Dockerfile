@@ -1,6 +1,6 @@
 # Any of the programs:  docker build -f system/deploy/Dockerfile --build-arg PROGRAM=processor .
 # The key-value store: docker build -f system/deploy/Dockerfile --target kv .
-FROM rust:1.95-bookworm AS source
+FROM rust:1.100-bookworm AS source
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .

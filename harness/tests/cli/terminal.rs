@@ -80,7 +80,7 @@ impl Terminal {
         Self {
             ours: File::from(ours),
             shell: shell.spawn().expect("the shell starts"),
-            emulator: vt100::Parser::new(ROWS, COLUMNS, 0),
+            emulator: vt100::Parser::new(cells(ROWS), cells(COLUMNS), 0),
             columns: COLUMNS,
             output: Vec::new(),
         }
@@ -98,9 +98,9 @@ impl Terminal {
             self.emulator.process(&[*byte]);
             // The emulator always wraps. So it is wide while wrapping is off, and then loses what stands out.
             if self.output.ends_with(b"\x1b[?7l") {
-                self.emulator.screen_mut().set_size(ROWS, COLUMNS);
+                self.emulator.screen_mut().set_size(cells(ROWS), cells(COLUMNS));
             } else if self.output.ends_with(b"\x1b[?7h") {
-                self.emulator.screen_mut().set_size(ROWS, self.columns);
+                self.emulator.screen_mut().set_size(cells(ROWS), cells(self.columns));
             }
         }
         length > 0
@@ -144,7 +144,7 @@ impl Terminal {
             let end = if screen.row_wrapped(row) { "" } else { "\r\n" };
             again.extend([before, save_cursor, after, end]);
         }
-        self.emulator = vt100::Parser::new(ROWS, columns, 0);
+        self.emulator = vt100::Parser::new(cells(ROWS), cells(columns), 0);
         self.emulator.process(format!("{again}\x1b8").as_bytes());
         self.columns = columns;
         set_size(&self.ours, columns);
@@ -169,6 +169,10 @@ impl Drop for Terminal {
         let _ = self.shell.kill();
         let _ = self.shell.wait();
     }
+}
+
+fn cells(count: u16) -> std::num::NonZeroU16 {
+    count.try_into().expect("a terminal has a size")
 }
 
 fn set_size(terminal: impl AsFd, columns: u16) {

@@ -2,7 +2,7 @@
 //!
 //! People forward a page as one file, so it includes these and links to no other.
 
-use minijinja::{Value, context};
+use minijinja::{Value, context, value::Serde};
 
 use super::{sections, tables};
 use crate::{
@@ -19,9 +19,9 @@ pub(super) fn follow_up(id: &str, stage: &Concluded, palette: &Palette) -> Value
     context! {
         id,
         title => if is_search { "The search for headroom" } else { "The trials of the soak test" },
-        lead => is_search.then(|| lead(id, stage, palette)),
-        trials => tables::trials(stage, palette),
-        ledger => tables::ledger(stage, palette),
+        lead => Serde(is_search.then(|| lead(id, stage, palette))),
+        trials => Serde(tables::trials(stage, palette)),
+        ledger => Serde(tables::ledger(stage, palette)),
     }
 }
 
@@ -31,11 +31,11 @@ pub(super) fn point(id: &str, title: &str, run: &Concluded, palette: &Palette) -
     context! {
         id,
         title,
-        lines => said.lines(),
-        findings => said.findings,
-        lead => lead(id, run, palette),
-        summary => summary_table::for_run(run),
-        ledger => tables::ledger(run, palette),
+        lines => Serde(said.lines()),
+        findings => Serde(said.findings),
+        lead => Serde(lead(id, run, palette)),
+        summary => Serde(summary_table::for_run(run)),
+        ledger => Serde(tables::ledger(run, palette)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The page of a sweep: for each metric a line per subject, and each point's own answer.
 
 use indexmap::IndexSet;
-use minijinja::{Value, context};
+use minijinja::{Value, context, value::Serde};
 use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     axis::{Axis, count_tick},
@@ -44,11 +44,11 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         let variants = |texts: IndexSet<String>| Vec::from_iter(texts);
         context! {
             name,
-            place => palette.place(name),
+            place => Serde(palette.place(name)),
             how => variants(all().map(|(_, it)| origin(it, " ")).collect()).join(", "),
             has_promise => all().all(|(_, subject)| subject.kind.has_promise),
             survives => survives(sweep, name),
-            settings => sweep.settings_of(name, |_| None).unwrap_or_default(),
+            settings => Serde(sweep.settings_of(name, |_| None).unwrap_or_default()),
         }
     });
     let points = (1..).zip(&sweep.points).map(|(number, point)| {
@@ -69,14 +69,14 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         title => format!("{} · queuebench", sweep.name()),
         heading => format!("A sweep over {}", and(&Vec::from_iter(sweep.axes.iter().map(|axis| axis.key.as_str())))),
         crumbs => format!("queuebench · {}", sweep.name()),
-        meta,
-        summary => sweep.summary(),
-        verdicts => Vec::from_iter(sweep.verdict_tables().map(|(title, table)| plain_table(title, table))),
-        curves => curve_charts(sweep),
-        leading => charts(sweep, &drawn, "sweep"),
+        meta => Serde(meta),
+        summary => Serde(sweep.summary()),
+        verdicts => Serde(Vec::from_iter(sweep.verdict_tables().map(|(title, table)| plain_table(title, table)))),
+        curves => Serde(curve_charts(sweep)),
+        leading => Serde(charts(sweep, &drawn, "sweep")),
         table => points::table(sweep, &palette),
-        secondary => charts(sweep, &secondary, "more"),
-        load => sweep.each().next().map(page::load),
+        secondary => Serde(charts(sweep, &secondary, "more")),
+        load => Serde(sweep.each().next().map(page::load)),
         subjects => subjects.collect::<Value>(),
         points => points.collect::<Value>(),
     }

@@ -1,5 +1,6 @@
 //! The tables of the page, from the answer to every trial.
 
+use minijinja::{Value, context, value::Serde};
 use queuebench_model::{Metric, Unit};
 use serde::Serialize;
 
@@ -272,14 +273,14 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
 }
 
 /// The table of an objective, with what the page adds to each row.
-pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palette) -> minijinja::Value {
+pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palette) -> Value {
     let row = |(subject, judgement): (&Subject, &ObjectiveResult)| {
-        minijinja::context! { setup => Setup::from_subject(run, subject, palette), verdict => judgement.verdict }
+        context! { setup => Serde(Setup::from_subject(run, subject, palette)), verdict => Serde(judgement.verdict) }
     };
-    minijinja::context! {
-        table => objective.table(run),
+    context! {
+        table => Serde(objective.table(run)),
         rows => run.judgements().into_iter().map(row).collect::<Vec<_>>(),
-        explanations => objective.explanations(run),
+        explanations => Serde(objective.explanations(run)),
     }
 }
 

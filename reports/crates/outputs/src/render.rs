@@ -2,7 +2,7 @@
 //!
 //! plotters draws through our own backend (`canvas`). The templates escape everything from the record.
 
-use minijinja::{AutoEscape, Environment, context};
+use minijinja::{AutoEscape, Environment, context, syntax::SyntaxConfig, value::Serde};
 use serde::{Serialize, Serializer};
 
 use crate::chart::{Chart, Plot, Width};
@@ -43,14 +43,13 @@ const CHART_STYLE: &str = include_str!("render/chart.css");
 pub fn html_page(template: &str, view: &impl Serialize) -> Result<String, minijinja::Error> {
     let mut environment = Environment::new();
     environment.set_auto_escape_callback(|_| AutoEscape::Html);
-    environment.set_trim_blocks(true);
-    environment.set_lstrip_blocks(true);
+    environment.set_syntax(SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build()?);
     environment.add_global("style", format!("{CHART_STYLE}{STYLE}"));
     environment.add_global("explore", EXPLORE);
     for (name, source) in TEMPLATES {
         environment.add_template(name, source)?;
     }
-    environment.get_template(template)?.render(view)
+    environment.get_template(template)?.render(Serde(view))
 }
 
 /// A chart as SVG files: name and content.
@@ -64,7 +63,7 @@ pub fn standalone(chart: &Chart) -> Vec<(String, String)> {
 /// A template gets a chart as it is drawn.
 impl Serialize for Chart {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        context! { caption => self.caption, variants => variants(self), table => self.table }
+        context! { caption => &self.caption, variants => Serde(variants(self)), table => Serde(&self.table) }
             .serialize(serializer)
     }
 }

@@ -1,6 +1,6 @@
 //! The table below the charts of a sweep: a row for each point and subject.
 
-use minijinja::{Value, context};
+use minijinja::{Value, context, value::Serde};
 use queuebench_model::Metric;
 
 use crate::{
@@ -43,10 +43,10 @@ pub(super) fn table(sweep: &Sweep, palette: &Palette) -> Value {
         let cell =
             |(measure, scale): (&Measure, &Scale)| Some(scale.figure(&point.figure(&subject.name, measure)?));
         context! {
-            subject => context! { name => subject.name, place => palette.place(&subject.name) },
-            cells => Vec::from_iter(measures.iter().zip(&scales).map(cell)),
+            subject => context! { name => &subject.name, place => Serde(palette.place(&subject.name)) },
+            cells => Serde(Vec::from_iter(measures.iter().zip(&scales).map(cell))),
             survives => subject.kind.has_promise.then(|| subject.promise.brief()),
-            verdict => delivery(&point.run, subject),
+            verdict => Serde(delivery(&point.run, subject)),
         }
     };
     let group = |point: &Point| {

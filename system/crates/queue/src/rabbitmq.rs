@@ -237,8 +237,9 @@ impl Queue for Rabbitmq {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: true,
             ordered_among_consumers: true,
-            durability: Some(self.config.kind.proof(&self.config, None))
-                .filter(|_| self.is_rabbitmq)
+            durability: self
+                .is_rabbitmq
+                .then(|| self.config.kind.proof(&self.config, None))
                 .and_then(|proof| proof.class())
                 .unwrap_or(self.config.durability),
         }

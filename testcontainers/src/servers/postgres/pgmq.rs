@@ -96,7 +96,7 @@ async fn fetch(options: &StartOptions) -> Result<PathBuf, StartError> {
 }
 
 fn is_pinned(script: &str) -> bool {
-    format!("{:x}", Sha256::digest(script)) == SHA256
+    hex::encode(Sha256::digest(script)) == SHA256
 }
 
 fn read_pinned(path: &Path) -> Result<String, StartError> {

@@ -64,7 +64,7 @@ fn of_context(lookup: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     };
     let name = lookup("DOCKER_CONTEXT")
         .or_else(|| Some(read("config.json")?["currentContext"].as_str()?.to_owned()))?;
-    let context = read(&format!("contexts/meta/{:x}/meta.json", Sha256::digest(name)))?;
+    let context = read(&format!("contexts/meta/{}/meta.json", hex::encode(Sha256::digest(name))))?;
     context["Endpoints"]["docker"]["Host"].as_str()?.strip_prefix("unix://").map(PathBuf::from)
 }
 
@@ -96,7 +96,7 @@ mod tests {
         let _system = UnixListener::bind(path("system")).unwrap();
         assert_eq!(found(), None);
 
-        let context = path(&format!("contexts/meta/{:x}", Sha256::digest("mine")));
+        let context = path(&format!("contexts/meta/{}", hex::encode(Sha256::digest("mine"))));
         fs::create_dir_all(&context).unwrap();
         let meta = serde_json::json!({ "Endpoints": { "docker": { "Host": host("mine") } } });
         fs::write(context.join("meta.json"), meta.to_string()).unwrap();

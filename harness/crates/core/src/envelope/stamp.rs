@@ -93,8 +93,8 @@ fn decode(digits: &[u8]) -> Option<[u8; LEN]> {
     }
 
     let mut head = [0; LEN];
-    for (byte, pair) in head.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = (digit_value(pair[0])? << 4) | digit_value(pair[1])?;
+    for (byte, &[high, low]) in head.iter_mut().zip(digits.as_chunks::<2>().0) {
+        *byte = (digit_value(high)? << 4) | digit_value(low)?;
     }
     Some(head)
 }

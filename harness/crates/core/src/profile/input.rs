@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use digest_io::IoWrapper;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -34,15 +35,15 @@ impl InputFile {
     pub fn read(path: &Path, limit: u64) -> io::Result<Option<Self>> {
         let located = RunnerFiles::locate(path);
         let kind = fs::metadata(&located)?;
-        let mut hash = Sha256::new();
+        let mut hash = IoWrapper(Sha256::new());
         let mut bytes = 0;
         if kind.is_file() {
             bytes = io::copy(&mut File::open(&located)?.take(limit), &mut hash)?;
         } else if kind.is_dir() {
             for file in message_files(&located)? {
-                let mut of_file = Sha256::new();
+                let mut of_file = IoWrapper(Sha256::new());
                 bytes += io::copy(&mut File::open(file)?, &mut of_file)?;
-                hash.update(of_file.finalize());
+                hash.0.update(of_file.0.finalize());
             }
         } else {
             return Ok(None);
@@ -50,7 +51,7 @@ impl InputFile {
         Ok(Some(Self {
             path: path.to_owned(),
             bytes,
-            sha256: hex::encode(hash.finalize()),
+            sha256: hex::encode(hash.0.finalize()),
             gives: Vec::new(),
         }))
     }

@@ -58,7 +58,7 @@ impl FirstReceipts {
         let round = page_number >> self.page_bits;
         let bit = 1 << (sequence % MESSAGES_PER_WORD);
 
-        match word.fetch_update(Relaxed, Relaxed, |before| with_bit(before, round, bit)) {
+        match word.try_update(Relaxed, Relaxed, |before| with_bit(before, round, bit)) {
             // The message is new if the word held an earlier round, or if its bit was clear.
             Ok(before) => round_of(before) < round || before & bit == 0,
             // The message is too old to be known.

@@ -65,7 +65,7 @@ impl MixedPlan {
 
     fn take_cold_key(&self) -> Option<u32> {
         let one_more = |used| self.cold.contains(&(self.cold.start + used)).then_some(used + 1);
-        let used = self.cold_used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        let used = self.cold_used.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(self.cold.start + used)
     }
 }

@@ -59,7 +59,13 @@ fn track(messages: &[Message], start_s: f64, slices: &[Slice]) -> Track {
     let slices: Vec<Waits> = slices.iter().map(waits).collect();
     Track {
         copies: 1,
-        usual_wait_us: messages.chunks_exact(20).map(mean_us).reduce(f64::min).unwrap_or(mean_us(messages)),
+        usual_wait_us: messages
+            .as_chunks::<20>()
+            .0
+            .iter()
+            .map(|chunk| mean_us(chunk))
+            .reduce(f64::min)
+            .unwrap_or(mean_us(messages)),
         inherited: backlog(start_s),
         done: slices.iter().map(|waits| waits.done).sum(),
         slices,

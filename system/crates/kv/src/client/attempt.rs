@@ -84,7 +84,7 @@ impl<'a> Attempt<'a> {
 
     /// Asks the member about a write whenever half of the patience has passed in silence.
     async fn watch_member(&self, id: Option<&str>) -> Infallible {
-        let Some(id) = id else { return pending().await };
+        let Some(id) = id else { pending::<!>().await };
         let mut received_bytes = 0;
         loop {
             self.silent_for(self.patience / 2).await;

@@ -41,7 +41,7 @@ impl InFlightLimit {
     /// Takes a permit if one is free.
     pub(super) fn try_enter(&self) -> Result<bool, Closed> {
         let entered =
-            self.in_flight.fetch_update(SeqCst, SeqCst, |now| (now < self.most).then_some(now + 1)).is_ok();
+            self.in_flight.try_update(SeqCst, SeqCst, |now| (now < self.most).then_some(now + 1)).is_ok();
         // Check after entering, so that either the closing thread sees this message or this thread sees the close.
         if self.closed.load(SeqCst) {
             if entered {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
-    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
-    ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
+    Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -78,7 +78,7 @@ impl Adapter {
             ctime: time,
             crtime: time,
             kind: kind(inode.content.is_some()),
-            perm: (inode.mode & 0o7777) as u16,
+            perm: inode.mode,
             nlink: inode.links,
             uid: rustix::process::geteuid().as_raw(),
             gid: rustix::process::getegid().as_raw(),
@@ -88,11 +88,11 @@ impl Adapter {
         })
     }
 
-    fn make(&self, name: Name, mode: u32, is_file: bool) -> io::Result<FileAttr> {
+    fn make(&self, name: Name, mode: Mode, is_file: bool) -> io::Result<FileAttr> {
         if self.disk.admit()? == Some(DiskFault::Full) {
             return Err(Errno::NOSPC.into());
         }
-        self.attributes(|volume| volume.create(name, mode, is_file))
+        self.attributes(|volume| volume.create(name, mode.bits(), is_file))
     }
 
     /// Changes a file that is at least `end` bytes long afterwards.
@@ -131,26 +131,16 @@ impl Filesystem for Adapter {
         &self,
         _: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
         let changed = self.attributes(|volume| {
-            if let Some(mode) = mode {
-                volume.inode(inode.0)?.mode = mode;
+            if let Some(mode) = changes.mode {
+                volume.inode(inode.0)?.mode = mode.bits();
             }
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 volume.content(inode.0)?.set_length(size)?;
             }
             Ok(inode.0)
@@ -163,9 +153,10 @@ impl Filesystem for Adapter {
         _: &Request,
         parent: INodeNo,
         file: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: Mode,
+        _: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         entry(reply, self.make(name(parent, file), mode, false));
@@ -176,11 +167,12 @@ impl Filesystem for Adapter {
         _: &Request,
         parent: INodeNo,
         file: &OsStr,
-        mode: u32,
-        _: u32,
-        _: i32,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         reply!(reply, self.make(name(parent, file), mode, true), attributes => {
@@ -281,11 +273,11 @@ impl Filesystem for Adapter {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let end = offset + length;
-        let allocated = self.change(inode, end, |content| match mode {
+        let allocated = self.change(inode, end, |content| match mode.bits() {
             0 => content.set_length(content.length().max(end)),
             KEEP_SIZE => Ok(()),
             _ => Err(Errno::OPNOTSUPP.into()),

@@ -27,7 +27,7 @@ pub(super) type Name = (u64, OsString);
 pub(super) struct Inode {
     /// `None` for a directory.
     pub(super) content: Option<Content>,
-    pub(super) mode: u32,
+    pub(super) mode: u16,
     pub(super) modified: SystemTime,
     pub(super) links: u32,
     /// References from open handles and journal entries, which keep an unlinked inode alive.
@@ -79,7 +79,7 @@ impl Volume {
     }
 
     /// The kernel has already checked that the name is free.
-    pub(super) fn create(&mut self, name: Name, mode: u32, is_file: bool) -> io::Result<u64> {
+    pub(super) fn create(&mut self, name: Name, mode: u16, is_file: bool) -> io::Result<u64> {
         let content = is_file.then(|| Content::new(&self.backing)).transpose()?;
         self.last_inode += 1;
         self.inodes.insert(

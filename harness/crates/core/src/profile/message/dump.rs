@@ -64,7 +64,8 @@ impl Dump {
                 let reason = "a tombstone cannot be sent; take the line out".to_owned();
                 return Err(BadLine { number: line.number, reason });
             };
-            let headers = headers.chunks_exact(2).flatten().map(|field| field.as_deref().unwrap_or_default());
+            let (pairs, _) = headers.as_chunks::<2>();
+            let headers = pairs.iter().flatten().map(|field| field.as_deref().unwrap_or_default());
             firsts.push(narrow(bounds.len() - 1));
             for field in [&body[..]].into_iter().chain(key.as_deref()).chain(headers) {
                 content[end..end + field.len()].copy_from_slice(field);

@@ -1,6 +1,6 @@
 //! The histories of a store that has no revisions, and those that repeat a value.
 
-use rand::{RngExt as _, SeedableRng as _};
+use rand::SeedableRng as _;
 use rand_pcg::Pcg64Mcg;
 
 use super::*;

@@ -72,7 +72,7 @@ impl DiskFile for SmallFile {
         if more > 0 {
             let take = |used: u64| Some(used + more as u64).filter(|used| *used <= volume.size.load(SeqCst));
             let before =
-                volume.used.fetch_update(SeqCst, SeqCst, take).map_err(|_| io::ErrorKind::StorageFull)?;
+                volume.used.try_update(SeqCst, SeqCst, take).map_err(|_| io::ErrorKind::StorageFull)?;
             volume.most_used.fetch_max(before + more as u64, SeqCst);
             content.extend_from_slice(&vec![0; more]);
         }

@@ -33,7 +33,7 @@ impl Completions for OutcomeSink {
 
 /// A gateway that answers every request on connection n with `answers[n]`, or with the last entry beyond the list.
 async fn gateway(listener: TcpListener, answers: &'static [&'static [u8]]) {
-    for number in 0_usize.. {
+    for number in 0..=usize::MAX {
         let (mut stream, _) = listener.accept().await.unwrap();
         let answer = answers[number.min(answers.len() - 1)];
         tokio::spawn(async move {
