@@ -51,7 +51,7 @@ def server(name: str) -> Iterator[str]:
             process.send_signal(signal.SIGINT)
 
 
-def start(at: str, rate: int, flags: str, folder: str) -> "subprocess.Popen[bytes]":
+def start(at: str, rate: int, flags: str, folder: str) -> subprocess.Popen[bytes]:
     profile = Path(folder, "load.toml")
     profile.write_text(
         "name = 'many'\ntrials = 1\nwarm_up = '0s'\nworkload.payload = '256B'\n"
@@ -62,7 +62,7 @@ def start(at: str, rate: int, flags: str, folder: str) -> "subprocess.Popen[byte
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-def finish(run: "subprocess.Popen[bytes]", folder: str) -> float:
+def finish(run: subprocess.Popen[bytes], folder: str) -> float:
     """Returns the p95 in microseconds."""
     if code := run.wait(LIMIT_S):
         sys.exit(f"error: exit code {code} of {run.args!r}")

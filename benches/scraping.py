@@ -16,7 +16,7 @@ from pathlib import Path
 T_95 = {5: 2.78, 10: 2.26, 20: 2.09, 30: 2.05}
 
 
-def scrape_until_end(run: "subprocess.Popen[str]", interval_s: float) -> int:
+def scrape_until_end(run: subprocess.Popen[str], interval_s: float) -> int:
     """Returns the number of scrapes."""
     assert run.stderr is not None
     lines = (line.split()[-1] for line in run.stderr if line.startswith("serving metrics at "))

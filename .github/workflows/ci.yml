@@ -47,7 +47,7 @@ jobs:
     timeout-minutes: 120
     # `.ci/run` wants Debian and root. It starts a container engine, FUSE and network namespaces of its own.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The part `distance` wants over 4 GiB in /dev/shm, which would have 64 MB.
       options: --privileged --init --shm-size 5g
       volumes:
@@ -73,6 +73,16 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      # The example for Quix Streams needs the older Python. The last one is the default.
+      - uses: actions/setup-python@v6
+        with:
+          python-version: |
+            3.14
+            3.15
       - uses: mamba-org/setup-micromamba@v2
       # Not the runner's engine, whose containers would see neither our files nor our loopback. Under `env`, the variable
       # would also reach the `docker exec` with which the runner starts each step.

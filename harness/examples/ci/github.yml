@@ -19,7 +19,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: pip install -r harness/examples/service/requirements.txt
       # In your own repository: cargo install --git URL --locked queuebench
       - run: cargo install --path harness --locked

@@ -1,7 +1,3 @@
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import java.io.UncheckedIOException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -17,6 +13,8 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /**
  * A Kafka Streams application that repartitions orders by customer, and turns each into an invoice.
@@ -50,9 +48,9 @@ public final class Billing {
         var billing = new Billing(args[1]);
         var builder = new StreamsBuilder();
         builder.<String, String>stream("orders" + suffix)
-                .selectKey((key, order) -> parse(order).get("customer").asText())
+                .selectKey((key, order) -> JSON.readTree(order).get("customer").asString())
                 .repartition()
-                .mapValues(order -> billing.invoice(parse(order)))
+                .mapValues(order -> billing.invoice(JSON.readTree(order)))
                 .to("invoices" + suffix);
         var config = new StreamsConfig(Map.of(
                 StreamsConfig.APPLICATION_ID_CONFIG, "billing" + suffix,
@@ -81,18 +79,10 @@ public final class Billing {
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }
-        String id = order.get("order_id").asText();
-        Duration age = Duration.between(Instant.parse(order.get("placed_at").asText()), Instant.now());
+        String id = order.get("order_id").asString();
+        Duration age = Duration.between(Instant.parse(order.get("placed_at").asString()), Instant.now());
         System.out.println(String.format(Locale.ROOT, "%s %.4f done", id, age.toNanos() / 1e9));
         return JSON.createObjectNode().put("order_id", id).put("amount", order.get("total").asDouble()).toString();
-    }
-
-    private static JsonNode parse(String text) {
-        try {
-            return JSON.readTree(text);
-        } catch (JsonProcessingException error) {
-            throw new UncheckedIOException(error);
-        }
     }
 
     private static void createTopic(String address, String name) throws InterruptedException, ExecutionException {

@@ -1,6 +1,3 @@
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -26,6 +23,8 @@ import org.springframework.kafka.core.KafkaAdmin;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /**
  * A Spring Kafka listener with a retry topic and a dead-letter topic, which turns each order into an invoice.
@@ -107,14 +106,14 @@ public class Billing {
 
         @RetryableTopic(attempts = "3", backOff = @BackOff(delay = 1000))
         @KafkaListener(topics = "orders${suffix}", groupId = "billing${suffix}")
-        public void invoice(String body) throws JsonProcessingException {
+        public void invoice(String body) {
             JsonNode order = JSON.readTree(body);
-            String id = order.get("order_id").asText();
+            String id = order.get("order_id").asString();
             if (Long.parseLong(id) % 5 == 0 && attempts.merge(id, 1, Integer::sum) <= Integer.getInteger("failures")) {
                 throw new IllegalStateException("the tax office does not answer");
             }
             attempts.remove(id);
-            Duration age = Duration.between(Instant.parse(order.get("placed_at").asText()), Instant.now());
+            Duration age = Duration.between(Instant.parse(order.get("placed_at").asString()), Instant.now());
             System.out.println(String.format(Locale.ROOT, "%s %.4f done", id, age.toNanos() / 1e9));
             var invoice = JSON.createObjectNode().put("order_id", id).put("amount", order.get("total").asDouble());
             kafka.send("invoices" + System.getProperty("suffix"), invoice.toString());
