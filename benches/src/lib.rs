@@ -3,19 +3,13 @@
 use std::path::PathBuf;
 
 pub use queuebench::internal::cli::BenchFlags as Flags;
+use queuebench::internal::target_folder;
 
 /// `Harness::bench` puts this before the name of each load test.
 pub const LOAD_PREFIX: &str = "bench-";
 
 /// With criterion's default of 100,000, drawing a bench's plots takes longer than measuring it.
 pub const RESAMPLES: usize = 10_000;
-
-/// Cargo's `target` folder.
-pub fn target_folder() -> PathBuf {
-    // A bench is `target/release/deps/NAME`.
-    let program = std::env::current_exe().unwrap_or_default();
-    program.ancestors().nth(3).unwrap_or("target".as_ref()).to_owned()
-}
 
 /// Prints the paths of the latest page of each load, and of criterion's page, which links all its benches.
 #[expect(clippy::print_stdout, reason = "the last lines of a bench")]

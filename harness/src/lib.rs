@@ -137,6 +137,7 @@ pub mod queue {
 /// For queuebench's own tests and benches. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::load_test::target_folder;
     pub use crate::metrics::example_scrape;
 
     pub mod cli {

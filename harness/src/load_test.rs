@@ -34,6 +34,7 @@ pub use broker::{Broker, BrokerBuilder};
 use calls::{Call, add_flag, caller, check_name_of_fault, swept_key};
 pub use error::{Error, ErrorKind};
 pub use report::Report;
+pub use runner::target_folder;
 pub use subject_report::{PhaseReport, SubjectReport};
 use turn::Turn;
 

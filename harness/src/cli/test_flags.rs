@@ -126,6 +126,6 @@ mod tests {
     fn wanted_by(arguments: &str, parent: &str) -> Wanted {
         let arguments: Vec<_> = arguments.split_whitespace().map(OsString::from).collect();
         let parent: Vec<_> = parent.split_whitespace().map(str::to_owned).collect();
-        wanted(Path::new("target/debug/deps/store_load-0123456789abcdef"), &arguments, &parent)
+        wanted(Path::new("out/store_load-0123456789abcdef"), &arguments, &parent)
     }
 }

@@ -272,7 +272,7 @@ fn isolation(
 }
 
 /// Cargo's `target` folder. A doctest or an installed program is not inside it.
-pub(super) fn target_folder() -> PathBuf {
+pub fn target_folder() -> PathBuf {
     let program = std::env::current_exe().unwrap_or_default();
     for folder in program.ancestors() {
         if folder.join("CACHEDIR.TAG").exists() || folder.join(".rustc_info.json").exists() {

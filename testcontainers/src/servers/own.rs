@@ -120,11 +120,13 @@ impl<N: OwnNode> Installer for N {
     }
 }
 
-/// Finds the program beside the current executable or one directory up (for tests), else on `PATH`.
+/// Finds the program beside the current executable, else among the programs of the same cargo build, else on `PATH`.
 fn find(name: &str) -> Option<Program> {
     let own = env::current_exe().ok()?;
-    let mut beside = own.ancestors().skip(1).take(2).map(|directory| directory.join(name));
-    beside.find(|path| is_executable(path)).or_else(|| on_path(name)).map(Program::at)
+    // A test, a bench or an example lies some levels below the folder of its profile, like `target/debug`.
+    let of_profile = own.ancestors().find(|folder| folder.join(".cargo-lock").exists());
+    let mut near = own.parent().into_iter().chain(of_profile).map(|folder| folder.join(name));
+    near.find(|path| is_executable(path)).or_else(|| on_path(name)).map(Program::at)
 }
 
 /// The error for a missing node program; it is built with the workspace and cannot be fetched.
