@@ -38,11 +38,13 @@ pub(crate) async fn request(
     endpoint: Option<&NetworkEndpoint>,
     options: &StartOptions,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
+    let ContainerSpec { entrypoint, arguments, mut environment } = contained;
     let mut own_binds = Vec::new();
     if let Some(program) = &image.program {
-        own_binds = Box::pin(own::mounts(engine, image, program.location(), &workspace.config_dir)).await?;
+        let mounts = Box::pin(own::mounts(engine, image, program.location(), &workspace.config_dir)).await?;
+        own_binds = mounts.binds;
+        environment.push(("LD_LIBRARY_PATH", mounts.library_path));
     }
-    let ContainerSpec { entrypoint, arguments, environment } = contained;
     let mut image = image::generic(&image.reference);
     if let Some(entrypoint) = entrypoint {
         image = image.with_entrypoint(entrypoint);

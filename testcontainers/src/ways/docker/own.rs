@@ -3,7 +3,7 @@
 //!
 //! The engine does not see those files if this program runs in a container itself. It then gets copies, in the server's folder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -43,13 +43,20 @@ pub(crate) async fn image(engine: &Engine) -> Result<&'static str, StartError> {
     }
 }
 
-/// The bind mounts for `program` and its libraries, at the paths where it looks for them. The engine sees `shared`.
+/// What a container needs to run a program of this machine.
+pub(crate) struct Mounts {
+    pub(crate) binds: Vec<String>,
+    /// For `LD_LIBRARY_PATH`. The container lacks `ld.so.cache`, through which the loader finds a library outside its own folders.
+    pub(crate) library_path: String,
+}
+
+/// Mounts `program`, and its libraries at the paths that they have here. The engine sees `shared`.
 pub(crate) async fn mounts(
     engine: &Engine,
     image: &Image,
     program: &Path,
     shared: &Path,
-) -> Result<Vec<String>, StartError> {
+) -> Result<Mounts, StartError> {
     let program =
         program.canonicalize().map_err(StartError::io(format!("find the program {}", program.display())))?;
     // `ldd` fails on a static executable, so its exit status is ignored.
@@ -67,7 +74,8 @@ pub(crate) async fn mounts(
     for (source, library) in sources[1..].iter().zip(&libraries) {
         binds.push(format!("{}:{}:{mode}", source.display(), library.display()));
     }
-    Ok(binds)
+    let folders = BTreeSet::from_iter(libraries.iter().filter_map(|library| library.parent()?.to_str()));
+    Ok(Mounts { binds, library_path: Vec::from_iter(folders).join(":") })
 }
 
 /// Copies `files` into `folder`. The members of a cluster get links to one copy, so that they share its pages as they would the
