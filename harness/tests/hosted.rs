@@ -114,9 +114,7 @@ fn a_test_that_passes_warns_of_what_that_hides() {
     let output = Command::new(std::env::current_exe().unwrap()).env(ROLE, "warnings").output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
-    assert!(
-        said.contains("warning: load test `hosted-gate`: 1 of 3 trials of mine broke the gate"),
-        "{said}"
-    );
+    let of_gate = said.lines().find(|line| line.starts_with("warning: load test `hosted-gate`: "));
+    assert!(of_gate.is_some_and(|line| line.contains("it sets aside")), "{said}");
     assert!(said.contains("warning: load test `hosted-behind`: memory did not keep up"), "{said}");
 }

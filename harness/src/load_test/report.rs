@@ -196,10 +196,12 @@ fn doubts(findings: &[Finding], run: &Run) -> Vec<String> {
 
 /// What went wrong in a run, or in a point of a sweep, without failing the test.
 fn hidden_by_passing(run: &Run) -> Vec<String> {
-    let mut doubts = Vec::new();
+    let conclusion = Conclusion::from_run(queuebench_reports::run::Run::decode(run));
+    let repeated = conclusion.gates.all.iter().filter(|gate| gate.has_repeated);
+    let mut doubts: Vec<_> = repeated.map(ToString::to_string).collect();
     // A search offers too much on purpose.
     if run.capacity.is_none() {
-        for subject in Conclusion::from_run(queuebench_reports::run::Run::decode(run)).subjects {
+        for subject in conclusion.subjects {
             for (phase, carried) in subject.phases_behind() {
                 doubts.push(format!(
                     "{} did not keep up in {phase}: it finished {:.0} a second, and its backlog reached {}.",

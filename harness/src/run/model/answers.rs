@@ -187,10 +187,13 @@ impl Said<'_> {
                 self.require(found, self.says(fate, &BEHIND), "one that falls behind is not named", fate);
             }
             if fate.does_not_last() {
-                let has_p95 = self
-                    .clauses_on(fate.truth.name)
-                    .any(|it| it.contains(" in its soak test") && it.contains("p95 of"));
-                let is_named = has_p95 && self.says(fate, &[" in its soak test"]);
+                // The p95 of one that refuses so much is "failed", and no number.
+                let names_refusals =
+                    |it: &str| fate.truth.refuses && it.contains("does not accept all requests");
+                let has_figure = self.clauses_on(fate.truth.name).any(|it| {
+                    it.contains(" in its soak test") && (it.contains("p95 of") || names_refusals(it))
+                });
+                let is_named = has_figure && self.says(fate, &[" in its soak test"]);
                 self.require(found, is_named, "one that does not last is not named with its p95", fate);
             }
             if fate.carries() && fate.is_unharmed() && !fate.does_not_last() {

@@ -1,13 +1,17 @@
 use queuebench_model::{
-    ConsumerFigures, Delivery, DeliveryVerdict, EndedServer, Evidence, Fate, LoadVerdict, ProgramFigures,
-    Stretch, ViolationKind, Witness,
+    ConsumerFigures, Delivery, DeliveryVerdict, EndedServer, Evidence, Fate, LoadVerdict, Metric,
+    ProgramFigures, Stretch, ViolationKind, Witness,
 };
 use serde_json::json;
 
 use super::*;
 use crate::{
     answer::answer,
-    conclusion::{Conclusion, Ending, objective::Objective},
+    conclusion::{
+        Concluded, Conclusion, Ending,
+        main_change::{Outcome, RunChanges},
+        objective::Objective,
+    },
     record::{Run, Subject, Trial},
     sample,
     statistics::summarize,
@@ -375,4 +379,25 @@ fn the_log_of_a_failed_trial_is_quoted_in_a_few_whole_lines_too() {
         summary.contains(&log[log.find("\n  | line 16").unwrap()..]) && !summary.contains("line 15"),
         "{summary}"
     );
+}
+
+#[test]
+fn the_comparison_with_a_baseline_calls_worse_what_has_failed_its_gate() {
+    let baseline = nats(5, |_| ());
+    // Two trials are as fast as before, so the interval of the ratio decides nothing.
+    let mut run = nats(5, |run| {
+        for trial in &mut run.subjects[0].trials[2..] {
+            trial.phases[1].end_to_end_us.p95 *= 15.0;
+        }
+    });
+    let outcome = |run: &Run| {
+        let (before, after) = (Concluded::of_record(&baseline), Concluded::of_record(run));
+        let changes = RunChanges::between(&before, &after).subjects.remove(0).figures;
+        changes.into_iter().find(|change| change.metric == Metric::EndToEndP95).unwrap().outcome
+    };
+    assert_eq!(outcome(&run), Outcome::NotDecided);
+
+    judge("*.steady-2k.p95 <= 1.2x baseline", &mut run, Some(&baseline));
+    assert_eq!(Conclusion::of_record(&run).ending, Ending::GateFailed);
+    assert_eq!(outcome(&run), Outcome::Worse);
 }

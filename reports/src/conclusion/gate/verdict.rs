@@ -38,6 +38,8 @@ pub struct GateVerdict {
     pub(crate) note: Option<String>,
     /// Why the run has no such figure, if the gate is on a resource.
     pub(crate) not_measured: Option<&'static str>,
+    /// Whether it passed without a trial that missed, since another took its place.
+    pub has_repeated: bool,
     /// Whether a trial was set aside, and another in its place may decide it.
     pub(crate) wants_repeat: bool,
     /// Whether more trials may narrow its interval against a baseline, which includes the limit.
@@ -158,6 +160,7 @@ impl GateVerdict {
             figure: verdict.figure(unit),
             note: if notes.is_empty() { None } else { Some(notes.join("; ")) },
             not_measured,
+            has_repeated: verdict.set_aside.is_some(),
             wants_repeat: verdict.wants_repeat,
             is_open,
         }
@@ -166,7 +169,16 @@ impl GateVerdict {
     /// A verdict whose figure is the result's own value.
     pub(super) fn with_result(result: GateResult, outcome: LimitOutcome, note: Option<String>) -> Self {
         let figure = words(&result, result.value);
-        Self { result, outcome, figure, note, not_measured: None, wants_repeat: false, is_open: false }
+        Self {
+            result,
+            outcome,
+            figure,
+            note,
+            not_measured: None,
+            has_repeated: false,
+            wants_repeat: false,
+            is_open: false,
+        }
     }
 
     /// A record before 0.2.0 lacks the figures of its baseline, so its result stands.
