@@ -16,7 +16,8 @@ type Quirk = fn(&str, &str) -> Option<(u16, Value)>;
 /// An engine on another machine's kernel, which has every image and creates nothing.
 fn usual(line: &str) -> (u16, Value) {
     match line {
-        _ if line.contains("/info") || line.contains("/version") => (200, json!({})),
+        _ if line.contains("/info") => (200, json!({})),
+        _ if line.contains("/version") => (200, json!({ "ApiVersion": "1.41" })),
         _ if line.starts_with("GET") && line.contains("/images/") => (200, json!({ "Id": "sha256:1" })),
         _ if line.starts_with("GET") => (200, json!([])),
         _ => (500, json!({ "message": "the imitation stops here" })),
@@ -30,8 +31,8 @@ fn podman(line: &str, _: &str) -> Option<(u16, Value)> {
             json!({ "KernelVersion": own.release().to_str().ok(), "Name": own.nodename().to_str().ok() });
         return Some((200, info));
     }
-    line.contains("/version")
-        .then(|| (200, json!({ "Components": [{ "Name": "Podman Engine", "Version": "4" }] })))
+    let components = json!([{ "Name": "Podman Engine", "Version": "4" }]);
+    line.contains("/version").then(|| (200, json!({ "ApiVersion": "1.41", "Components": components })))
 }
 
 /// Runs `client` in a process whose engine is the imitation. Returns the requests, or `None` in that process.

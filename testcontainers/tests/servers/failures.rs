@@ -159,7 +159,7 @@ fn podman(request: &str) -> Response {
     if request.contains("/info ") {
         ("200 OK", r#"{"ServerVersion":"4.9.3"}"#)
     } else if request.contains("/version ") {
-        ("200 OK", r#"{"Components":[{"Name":"Podman Engine","Version":"4.9.3"}]}"#)
+        ("200 OK", r#"{"ApiVersion":"1.41","Components":[{"Name":"Podman Engine","Version":"4.9.3"}]}"#)
     } else {
         ("404 Not Found", r#"{"message":"not found"}"#)
     }
@@ -223,7 +223,7 @@ fn a_container_that_fails_is_replaced_by_a_child_process() {
     }
     runtime.block_on(common::nats_program());
     passes_with_engine(NAME, |request| match request.starts_with("GET") {
-        true => ("200 OK", "{}"),
+        true => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
         false => ("500 Internal Server Error", r#"{"message":"no room"}"#),
     });
 }

@@ -88,7 +88,7 @@ fn delivery(dir: &Folder) -> Value {
 /// check its signature.
 fn add_client_of_version_1(dir: &Folder) {
     const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut der =
         rcgen::CertificateParams::default().self_signed(&key).expect("a certificate").der().to_vec();
     // The certificate has two bytes for its length, and its signed part has one.

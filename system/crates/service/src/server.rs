@@ -71,7 +71,7 @@ pub struct Settings {
 pub struct Timeouts {
     /// From accepting a connection to the end of its TLS handshake.
     pub handshake: Duration,
-    /// For the first bytes, which identify the protocol. hyper waits for them without a limit.
+    /// For the first bytes, which identify the protocol.
     pub preface: Duration,
     /// For a write that stalls because the client does not read. It also applies after an upgrade.
     pub write: Option<Duration>,

@@ -139,10 +139,11 @@ async fn http2_is_served_only_if_configured() {
     for http2 in [true, false] {
         let (address, _stop) = start(10, Settings { http2, ..settings(LONG) }).await;
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
+        stream.write_all(b"PRI * ").await.unwrap();
         tokio::time::sleep(SHORT).await;
-        stream.write_all(b"\r\nSM\r\n\r\n").await.unwrap();
-        // An HTTP/2 server begins with its SETTINGS frame.
-        assert_eq!(stream.read_u8().await.is_ok(), http2);
+        stream.write_all(b"HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+        // An HTTP/2 server begins with its SETTINGS frame: three bytes of length, and the type 4.
+        let frame_type = stream.read_u32().await.ok().map(|head| head & 0xff);
+        assert_eq!(frame_type, http2.then_some(4));
     }
 }
