@@ -71,7 +71,7 @@ pub mod history {
     pub use crate::{
         conclusion::Change,
         entry::history_to_text as to_text,
-        views::history::{HistoryQuery, Point, Row, history},
+        views::history::{HistoryQuery, Point, Row, failed_figures, history},
     };
 }
 

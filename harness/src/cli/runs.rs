@@ -124,8 +124,14 @@ impl History {
         wanted.subject.clone_from(&self.which.subject);
         wanted.phase.clone_from(&self.phase);
         let rows = history::history(&runs, &wanted);
+        let failed = history::failed_figures(&runs, &wanted);
+        for line in &failed {
+            print(&format!("✗ {line}"));
+        }
         if rows.is_empty() {
-            say("no stored run has such a figure");
+            if failed.is_empty() {
+                say("no stored run has such a figure");
+            }
             return Ok(Exit::Done);
         }
         match self.out {

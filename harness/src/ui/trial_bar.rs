@@ -241,6 +241,7 @@ impl TrialBar {
                     _ if trial.service.is_some() && trial.lacks_messages() => "so far ",
                     Some(_) => "at most ",
                     None if p.errors + p.unknown > 0 => "without the failed requests ",
+                    None if is_consumed && trial.delivery.lost > 0 => "without the missing messages ",
                     None => "",
                 };
                 format!("{} {metric} p95 {bound}{} at {}/s", p.name, latency(of.p95), count(p.achieved_per_s))

@@ -84,6 +84,12 @@ impl<'r> Figures<'r> {
         if metric.quantile().is_some() && reading.has_failed() { Some(f64::INFINITY) } else { reading.value }
     }
 
+    /// How many messages of a trial's phase have no latency of this metric, because they failed.
+    pub(super) fn failed_count(&self, trial: &Trial, phase: &Phase, metric: Metric) -> u64 {
+        let failures = self.observe(trial, phase, metric).failures;
+        failures.total() - failures.unproven
+    }
+
     /// The value of each round that counts. Disturbed rounds may be left out, but never from a metric of errors.
     pub(super) fn by_round(&self, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
         let values = self.rounds(phase, metric, false);

@@ -1,6 +1,6 @@
 //! A metric over all stored runs: one row per load, machine, subject, durability class and phase, with its change points.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, sync::LazyLock};
 
 use indexmap::IndexMap;
 use queuebench_model::{Interval, Metric};
@@ -10,7 +10,7 @@ use crate::{
     conclusion::{Change, changes},
     run::durability,
     text::Scale,
-    views::stored::{StoredPoint, StoredRun},
+    views::stored::{StoredPoint, StoredRun, StoredSubject},
 };
 
 /// Selects the rows of a history.
@@ -71,50 +71,81 @@ pub struct Point {
     pub interval: Interval,
 }
 
-/// The rows of a metric, the longest first.
-pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
+/// One subject and phase of a stored run, with the wanted figure.
+struct Found<'r> {
+    run: &'r StoredRun,
+    point: &'r StoredPoint,
+    id: String,
+    subject: &'r StoredSubject,
+    phase: &'r String,
+    metric: Metric,
+    interval: Interval,
+}
+
+/// The wanted figures, in order of time.
+fn find<'r>(runs: &'r [StoredRun], wanted: &HistoryQuery) -> Vec<Found<'r>> {
+    static UNKNOWN: LazyLock<[StoredPoint; 1]> = LazyLock::new(Default::default);
     let is = |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
-    let unknown = [StoredPoint::default()];
-    let mut rows = IndexMap::new();
     let mut runs: Vec<&StoredRun> = runs.iter().collect();
     runs.sort_by(|a, b| a.started_at.cmp(&b.started_at));
     let points = runs.into_iter().flat_map(|run| {
         // A caller may have deserialized the run from a record.
-        let points = if run.points.is_empty() { &unknown[..] } else { &run.points };
+        let points = if run.points.is_empty() { &UNKNOWN[..] } else { &run.points };
         points.iter().map(move |point| (run, point))
     });
+    let mut all = Vec::new();
     for (run, point) in points {
         let (id, subjects) = match &point.own {
             Some((folder, subjects)) => (format!("{}/{folder}", run.id), subjects),
             None => (run.id.clone(), &run.subjects),
         };
-        let profile = [run.profile(), &point.label].join(if point.label.is_empty() { "" } else { ", " });
         for subject in subjects.iter().filter(|subject| is(&wanted.subject, &subject.name)) {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
                 let metric =
                     if wanted.follows_answer { point.latency_metric(phase, summary) } else { wanted.metric };
-                let interval = summary.get(metric.key()).and_then(|interval| interval.as_number());
-                let Some(interval) = interval.filter(|interval| interval.median > 0.0) else { continue };
-                let class = point.durability.get(&subject.name).copied().map(durability);
-                let key =
-                    ((profile.clone(), run.machine(), &subject.name, phase, metric), &point.load, class);
-                let row = rows.entry(key).or_insert_with(|| Row {
-                    profile: profile.clone(),
-                    machine: run.machine(),
-                    subject: subject.name.clone(),
-                    phase: phase.clone(),
-                    metric,
-                    points: Vec::new(),
-                    changes: Vec::new(),
-                });
-                row.points.push(Point {
-                    id: id.clone(),
-                    started_at: run.started_at.clone(),
-                    version: subject.version.clone(),
-                    interval,
-                });
+                if let Some(&interval) = summary.get(metric.key()) {
+                    all.push(Found { run, point, id: id.clone(), subject, phase, metric, interval });
+                }
             }
         }
+    }
+    all
+}
+
+/// A line for each figure that has failed. It is no number, so no row has it.
+pub fn failed_figures(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<String> {
+    let mut lines = Vec::new();
+    for Found { id, subject, phase, metric, interval, .. } in find(runs, wanted) {
+        if interval.as_number().is_none() {
+            lines.push(format!("{} in {phase}, {}: failed in {id}", subject.name, metric.title()));
+        }
+    }
+    lines
+}
+
+/// The rows of a metric, the longest first.
+pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
+    let mut rows = IndexMap::new();
+    for Found { run, point, id, subject, phase, metric, interval } in find(runs, wanted) {
+        let Some(interval) = interval.as_number().filter(|interval| interval.median > 0.0) else { continue };
+        let profile = [run.profile(), &point.label].join(if point.label.is_empty() { "" } else { ", " });
+        let class = point.durability.get(&subject.name).copied().map(durability);
+        let key = ((profile.clone(), run.machine(), &subject.name, phase, metric), &point.load, class);
+        let row = rows.entry(key).or_insert_with(|| Row {
+            profile,
+            machine: run.machine(),
+            subject: subject.name.clone(),
+            phase: phase.clone(),
+            metric,
+            points: Vec::new(),
+            changes: Vec::new(),
+        });
+        row.points.push(Point {
+            id,
+            started_at: run.started_at.clone(),
+            version: subject.version.clone(),
+            interval,
+        });
     }
     let keys: Vec<_> = rows.keys().cloned().collect();
     for ((name, load, class), row) in &mut rows {

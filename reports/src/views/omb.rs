@@ -1,13 +1,13 @@
 //! The load and the rates of a run, cut up as the OpenMessaging Benchmark (OMB) reports them.
 
 use hdrhistogram::Histogram;
-use queuebench_model::{Phase, Window};
+use queuebench_model::{Metric, Phase, Window};
 use queuebench_outputs::export::omb::{self, Latencies, Load, Period};
 use serde_json::Value;
 
 use crate::{
     conclusion::{Concluded, Subject, TrialSeries},
-    histograms::{Histograms, Key, Kind, new_histogram},
+    histograms::{HIGHEST_NS, Histograms, Key, Kind, new_histogram},
     run::Profile,
 };
 
@@ -28,9 +28,10 @@ fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms
     let of_trial = |trial: &TrialSeries| {
         Some(omb::Trial {
             periods: periods(trial, trial.phase(phase)?),
-            latencies: latencies(&|kind| {
-                histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind))
-            }),
+            latencies: latencies(
+                &|kind| histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind)),
+                &|metric| subject.failed_count(phase, metric, |round| round == trial.index),
+            ),
         })
     };
     Load {
@@ -42,16 +43,27 @@ fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms
         producers: number("producers"),
         consumers: number("consumers"),
         trials: subject.trials.iter().filter_map(of_trial).collect(),
-        latencies: latencies(&|kind| histograms.merged(&subject.name, phase, kind)),
+        latencies: latencies(&|kind| histograms.merged(&subject.name, phase, kind), &|metric| {
+            subject.failed_count(phase, metric, |_| true)
+        }),
     }
 }
 
-fn latencies(find: &dyn Fn(Kind) -> Option<Histogram<u64>>) -> Latencies {
+/// OMB has only numbers, and reads a missing one as 0. So a failed message gets the highest latency that we can record.
+fn latencies(find: &dyn Fn(Kind) -> Option<Histogram<u64>>, failed: &dyn Fn(Metric) -> u64) -> Latencies {
     let of = |kind| find(kind).unwrap_or_else(new_histogram);
+    let with_failures = |kind, metric| {
+        let mut histogram = of(kind);
+        let count = failed(metric);
+        if count > 0 {
+            histogram.saturating_record_n(HIGHEST_NS, count);
+        }
+        histogram
+    };
     Latencies {
-        service: of(Kind::Service),
+        service: with_failures(Kind::Service, Metric::ServiceP95),
         schedule_lag: of(Kind::ScheduleLag),
-        end_to_end: of(Kind::EndToEnd),
+        end_to_end: with_failures(Kind::EndToEnd, Metric::EndToEndP95),
     }
 }
 

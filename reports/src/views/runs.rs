@@ -251,16 +251,18 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let mut opacity = PALEST;
     let is_end_to_end =
         |run: &Concluded| run.kind.is_behind_broker || run.latency_metric(phase) == Metric::EndToEndP95;
-    let (kind, latency) = match runs.iter().all(|one| is_end_to_end(one.run)) {
-        true => (Kind::EndToEnd, "End-to-end latency"),
-        false => (Kind::Response, "Response time"),
+    let (kind, metric, latency) = match runs.iter().all(|one| is_end_to_end(one.run)) {
+        true => (Kind::EndToEnd, Metric::EndToEndP95, "End-to-end latency"),
+        false => (Kind::Response, Metric::ResponseP95, "Response time"),
     };
     for LabelledRun { letter, run, histograms } in runs {
         for subject in &run.subjects {
             let Some(merged) = histograms.merged(&subject.name, phase, kind) else { continue };
             let rarest = rarest(merged.len());
             highest = highest.max(rarest);
-            let points = percentile_points(&merged, rarest);
+            let failed = subject.failed_count(phase, metric, |_| true);
+            let served_share = merged.len() as f64 / (merged.len() + failed).max(1) as f64;
+            let points = percentile_points(&merged, served_share, rarest);
             let name = format!("{} {letter}", subject.name);
             rows.push(vec![name.clone(), count(merged.len())]);
             let ink = palette.ink(&subject.name);

@@ -13,6 +13,7 @@ use super::TrialSeries;
 use crate::{
     conclusion::{
         consumers,
+        figures::Figures,
         statistics::{self, FailoverFigure, median},
         table::{Figure, Lapse, Row, VerdictTable},
     },
@@ -139,6 +140,20 @@ impl Subject {
 
     pub(crate) fn consumer_limit_in(&self, phase: &str) -> Option<String> {
         consumers::consumer_limit_in(&self.run, &self.table, self.measured(), phase)
+    }
+
+    /// The messages that the histograms of these rounds lack, because they failed. `metric` names the kind of latency.
+    pub(crate) fn failed_count(&self, phase: &str, metric: Metric, is_wanted: impl Fn(u32) -> bool) -> u64 {
+        let figures = Figures::new(&self.run, self.measured());
+        let rounds =
+            statistics::measured_as(self.measured(), phase).filter(|(trial, _)| is_wanted(trial.index));
+        rounds.map(|(trial, phase)| figures.failed_count(trial, phase, metric)).sum()
+    }
+
+    /// The share of the messages that [`pooled`](Self::pooled) has, among those that were due.
+    pub(crate) fn served_share(&self, phase: &str, metric: Metric, served: u64) -> f64 {
+        let counts = |round| self.measured().counted(phase).any(|(trial, _)| trial.index == round);
+        served as f64 / (served + self.failed_count(phase, metric, counts)).max(1) as f64
     }
 
     pub(crate) fn pooled(&self, histograms: &Histograms, phase: &str, kind: Kind) -> Option<Histogram<u64>> {

@@ -1,9 +1,12 @@
 //! Reads how long a subject was unavailable in a phase without a fault.
 
-use queuebench_model::{Doubt, Phase, UnplannedOutage};
+use queuebench_model::{Doubt, Fate, Phase, UnplannedOutage};
 
 use super::{Observed, Reading};
 use crate::conclusion::{parts, statistics::fault_cost::LASTING_S};
+
+/// The number of messages that were due is an estimate, so a few may seem to be served during an outage.
+const SERVED_SHARE_MAX: f64 = 0.1;
 
 impl Observed<'_> {
     /// No limit can name a phase that is not measured, so its outages count for the measured one after it.
@@ -22,7 +25,7 @@ impl Observed<'_> {
         let is_read = run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
         let waits = if is_read { phase.end_to_end_us } else { phase.response_us };
         let longest_wait_s = (waits.max - waits.min) / 1e6;
-        let failing_s = failures.share() * phase.length_s();
+        let failing_s = (failures.share() * phase.length_s()).max(self.missing_in_a_row_s());
         // Without a long wait or many failures, nothing was silent for long.
         if longest_wait_s >= LASTING_S || failing_s >= LASTING_S || parts::most_failing(phase).is_some() {
             let silent_s = phase
@@ -40,6 +43,64 @@ impl Observed<'_> {
         }
         reading
     }
+
+    /// For how long nearly every message went missing. A limit may allow their number, but not that they come in a row.
+    fn missing_in_a_row_s(&self) -> f64 {
+        let Self { trial, phase, .. } = *self;
+        let mut missing = Vec::new();
+        for stretch in trial.evidence.iter().flat_map(|evidence| evidence.stretches_with(Fate::Lost)) {
+            if let Some([from_s, to_s]) = stretch.time_s
+                && (phase.start_s..phase.end_s).contains(&from_s)
+            {
+                missing.push(Missing { from_s, to_s, count: stretch.count as f64 });
+            }
+        }
+        missing.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
+
+        let mut total_s = 0.0;
+        let mut rest = &missing[..];
+        while let Some(first) = rest.first() {
+            match (1..=rest.len()).rev().find(|length| is_in_a_row(phase, &rest[..*length])) {
+                Some(length) => {
+                    total_s += rest[length - 1].to_s - first.from_s;
+                    rest = &rest[length..];
+                }
+                None => rest = &rest[1..],
+            }
+        }
+        total_s
+    }
+}
+
+/// Missing messages that lie close together.
+struct Missing {
+    from_s: f64,
+    to_s: f64,
+    count: f64,
+}
+
+/// Whether hardly a message was served between the first of these and the last, and those few were far apart.
+fn is_in_a_row(phase: &Phase, missing: &[Missing]) -> bool {
+    let (from_s, to_s) = (missing[0].from_s, missing[missing.len() - 1].to_s);
+    let count: f64 = missing.iter().map(|some| some.count).sum();
+    let served = (due_between(phase, from_s, to_s) - count).max(0.0);
+    served <= SERVED_SHARE_MAX * count && (to_s - from_s) / (served + 1.0) >= LASTING_S
+}
+
+/// About how many messages were due between two times of the trial.
+fn due_between(phase: &Phase, from_s: f64, to_s: f64) -> f64 {
+    let Some(timeline) = &phase.timeline else { return phase.achieved_per_s * (to_s - from_s) };
+    let mut due = 0.0;
+    let mut start_s = phase.start_s;
+    for slice in &timeline.slices {
+        let end_s = phase.start_s + slice.end_s;
+        let overlap_s = end_s.min(to_s) - start_s.max(from_s);
+        if overlap_s > 0.0 {
+            due += slice.due as f64 * overlap_s / (end_s - start_s);
+        }
+        start_s = end_s;
+    }
+    due
 }
 
 /// For a trial that did not record its silence: the most that its timeline may hide.

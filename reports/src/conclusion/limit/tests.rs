@@ -1,13 +1,19 @@
-use queuebench_model::{Fault, FaultCost, FaultKind, Latency, MessagesHit, Metered, Phase, Silence, Victim};
+use queuebench_model::{
+    Evidence, Fault, FaultCost, FaultKind, Latency, MessagesHit, Metered, Phase, Silence, Stretch, Victim,
+};
 
 use super::LimitOutcome::{self, Failed, Inconclusive, Passed, Tolerated};
 use crate::{
     conclusion::{
-        Conclusion, Ending,
+        Concluded, Conclusion, Ending,
         gate::{self, Gate, GateVerdict},
         summarize,
     },
+    export::{self, Format},
+    histograms::{Histograms, Key, Kind as LatencyKind, Span, new_histogram},
+    history::{self, HistoryQuery},
     run::Run,
+    views::stored::StoredRun,
 };
 use world::{Fate, Kind, Story, run};
 
@@ -429,4 +435,52 @@ fn a_run_is_told_which_limits_point_the_wrong_way_or_cannot_decide() {
     );
     assert_eq!(gate.cannot_decide(&three, Some(3)), None);
     assert_eq!(parsed("errors <= 1x baseline").cannot_decide(&three, Some(1)), None);
+}
+
+#[test]
+fn missing_results_that_a_limit_allows_may_not_come_in_a_row() {
+    let gates = ["unavailable < 500ms", "missing_share < 60%"];
+    let with_missing = |story: Story| {
+        let mut run = one(Kind::Service, story.clone());
+        let trial = &mut run.subjects[0].trials[0];
+        let mut stretches = Vec::new();
+        for (number, fate) in story.fates.iter().enumerate() {
+            if matches!(fate, Fate::Undelivered(_)) {
+                let time_s = Some([trial.phases[0].start_s + number as f64 / world::PER_S; 2]);
+                stretches.push(Stretch { fate: queuebench_model::Fate::Lost, count: 1, time_s });
+            }
+        }
+        trial.evidence = Some(Evidence { stretches, ..Evidence::default() });
+        (trial.delivery.lost, trial.not_received) = (100, 0);
+        run
+    };
+    let filter = with_missing(healthy().with(100, Fate::Undelivered(0.01)));
+    assert_eq!(gate(&filter, &gates).outcome, Passed, "{}", gate(&filter, &gates));
+
+    let mut story = healthy();
+    story.fates[50..150].fill(Fate::Undelivered(0.01));
+    assert_line(&gate(&with_missing(story), &gates), Inconclusive, "none was completed");
+}
+
+#[test]
+fn a_failed_percentile_is_no_good_number_in_the_chart_the_history_or_openmessaging() {
+    let record = one(Kind::Queue, healthy().with(20, Fate::Refused)).encode();
+    let mut served = new_histogram();
+    served.record_n(1_000_000, 180).unwrap();
+    let mut histograms = Histograms::default();
+    let span = Span { start_s: 0.0, length_s: 4.0 };
+    histograms.add(Key::new("it", 0, "steady", LatencyKind::EndToEnd), span, &served).unwrap();
+    let exported = |format| export::to_string(&record, &histograms, format).unwrap();
+
+    let omb: serde_json::Value = serde_json::from_str(&exported(Format::Omb)).unwrap();
+    let ms = |ending: &str| omb[format!("aggregatedEndToEndLatency{ending}")].as_f64().unwrap();
+    assert!(ms("75pct") < 1.1 && ms("95pct") >= 3_600_000.0, "{omb}");
+
+    let page = exported(Format::Html);
+    let chart = &page[page.find("id=\"percentiles\"").unwrap()..];
+    assert!(chart[..chart.find("</table>").unwrap()].contains(">failed<"), "{chart}");
+
+    let runs = [StoredRun::from_run(&Concluded::of_record(&record), None)];
+    let lines = history::failed_figures(&runs, &HistoryQuery::of_answer());
+    assert_eq!(lines, [format!("it in steady, end to end p95: failed in {}", record.id)]);
 }

@@ -64,7 +64,8 @@ impl Sections<'_> {
     }
 
     fn percentiles_of(&self, index: usize, phase: &str, widths: &'static [Width]) -> Option<Chart> {
-        let (kind, latency) = match self.run.latency_metric(phase) {
+        let metric = self.run.latency_metric(phase);
+        let (kind, latency) = match metric {
             Metric::EndToEndP95 => (Kind::EndToEnd, "End-to-end latency"),
             _ => (Kind::Response, "Response time"),
         };
@@ -78,7 +79,9 @@ impl Sections<'_> {
         let curves: Vec<Curve> = merged
             .iter()
             .map(|(subject, histogram)| {
-                Curve::new(subject.name.clone(), self.ink(subject), percentile_points(histogram, highest))
+                let served_share = subject.served_share(phase, metric, histogram.len());
+                let points = percentile_points(histogram, served_share, highest);
+                Curve::new(subject.name.clone(), self.ink(subject), points)
             })
             .collect();
         let title = format!("{latency} by percentile, {}", self.phase_caption(phase));
@@ -90,13 +93,21 @@ impl Sections<'_> {
         head.extend(levels.iter().map(|level| format!("{} ms", percent_tick(*level))));
         head.push("max ms".to_owned());
         let rows = merged.iter().map(|(subject, histogram)| {
+            let served_share = subject.served_share(phase, metric, histogram.len());
+            let at = |level: f64| {
+                if level > served_share {
+                    "failed".to_owned()
+                } else {
+                    ms(histogram.value_at_quantile(level / served_share))
+                }
+            };
             let mut row = vec![subject.name.clone(), count(histogram.len())];
             row.extend(levels.iter().map(|level| {
                 // Omit percentiles that there are too few samples for.
                 let is_resolved = *level <= rarest(histogram.len());
-                or_dash(is_resolved.then(|| ms(histogram.value_at_quantile(*level))))
+                or_dash(is_resolved.then(|| at(*level)))
             }));
-            row.push(ms(histogram.max()));
+            row.push(at(1.0));
             row
         });
         let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest });
@@ -165,14 +176,19 @@ pub(crate) fn rarest(count: u64) -> f64 {
     (1.0 - 1.0 / count.max(2) as f64).min(RAREST)
 }
 
-pub(crate) fn percentile_points(histogram: &Histogram<u64>, highest: f64) -> Vec<(f64, f64)> {
-    let end = rarest(histogram.len()).min(highest);
+/// `histogram` has only the `served_share` of the messages. The curve ends where the failed ones begin.
+pub(crate) fn percentile_points(
+    histogram: &Histogram<u64>,
+    served_share: f64,
+    highest: f64,
+) -> Vec<(f64, f64)> {
+    let end = rarest(histogram.len()).min(highest).min(served_share);
     let mut points: Vec<(f64, f64)> = (0..)
         .map(|step| 1.0 - 10_f64.powf(-f64::from(step) / f64::from(STEPS_PER_DECADE)))
         .take_while(|quantile| *quantile < end)
-        .map(|quantile| (quantile, us_at(histogram, quantile)))
+        .map(|quantile| (quantile, us_at(histogram, quantile / served_share)))
         .collect();
-    points.push((end, us_at(histogram, end)));
+    points.push((end, us_at(histogram, end / served_share)));
     points
 }
 

@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub(super) const MESSAGES: usize = 200;
-const PER_S: f64 = 50.0;
+pub(super) const PER_S: f64 = 50.0;
 const LENGTH_S: f64 = MESSAGES as f64 / PER_S;
 const SLICES: usize = 20;
 /// A watched group commits so often.
