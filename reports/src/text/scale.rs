@@ -16,9 +16,13 @@ pub(crate) struct Scale {
 impl Scale {
     /// The unit that suits all values of a column.
     pub(crate) fn for_values(unit: Unit, values: impl IntoIterator<Item = f64>) -> Self {
+        let values = Vec::from_iter(values);
+        let have_all_failed = !values.is_empty() && values.iter().all(|value| value.is_infinite());
         let (low, high) = bounds(values);
         let pick = |factor: f64, word: &'static str| Self { factor, word };
         match unit {
+            // Lower percentiles take the same unit, and may be of any size.
+            Unit::Microseconds if have_all_failed => pick(1e3, "ms"),
             Unit::Microseconds if high < 1_000.0 => pick(1.0, "µs"),
             Unit::Microseconds if low >= 1_000_000.0 => pick(1e6, "s"),
             Unit::Microseconds => pick(1e3, "ms"),
@@ -123,6 +127,7 @@ mod tests {
         assert_eq!(Scale::for_values(Unit::Microseconds, [21.0, 4_100.0]).word, "ms");
         assert_eq!(Scale::for_values(Unit::Microseconds, [21.0, 410.0]).word, "µs");
         assert_eq!(Scale::for_values(Unit::Microseconds, [2e6, 3e6]).word, "s");
+        assert_eq!(Scale::for_values(Unit::Microseconds, [f64::INFINITY]).word, "ms");
         assert_eq!(Scale::alone(Unit::Microseconds, 41.0), "41.0 µs");
         assert_eq!(Scale::alone(Unit::Bytes, 66_060_288.0), "63.0 MiB");
         assert_eq!(significant(0.0, 3), "0");

@@ -1,6 +1,6 @@
 //! The first screen of a service: what it finishes, its lag and its latency, on one time axis.
 
-use queuebench_model::{Metric, Phase, Unit};
+use queuebench_model::{Fate, Metric, Phase, Unit};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
     chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
@@ -126,11 +126,15 @@ impl Sections<'_> {
         } else {
             let mut results = self.services().filter_map(|service| service.figures.results.as_ref());
             let is_ambiguous = results.any(|results| results.is_ambiguous);
+            let mut evidence = self.run.trials().filter_map(|trial| trial.evidence.as_ref());
+            let lacks_results = evidence.any(|evidence| evidence.count(Fate::Lost) > 0);
             Titles {
                 rate: "Messages offered and finished",
                 lag: "Lag: messages without a result so far",
                 latency: if is_ambiguous {
                     "p95 until a message's first result"
+                } else if lacks_results {
+                    "p95 of those with a result, by when a message was due"
                 } else {
                     "p95, by when a message was due"
                 },

@@ -41,7 +41,7 @@ impl Sections<'_> {
             "Latency by percentile",
             &format!(
                 "All counted trials together: the share of {} on the horizontal axis took at most the time on the \
-                 vertical axis. Each step to the right is ten times rarer. Lower is better.{}",
+                 vertical axis. Each step to the right is ten times rarer. Lower is better. Failed ones are beyond the end of a curve.{}",
                 self.run.counted.many(),
                 self.note_on_range()
             ),
