@@ -479,6 +479,7 @@ fn a_failed_percentile_is_no_good_number_in_the_chart_the_history_or_openmessagi
     let page = exported(Format::Html);
     let chart = &page[page.find("id=\"percentiles\"").unwrap()..];
     assert!(chart[..chart.find("</table>").unwrap()].contains(">failed<"), "{chart}");
+    assert!(page[page.find("id=\"parts\"").unwrap()..].contains("p95 failed"), "{page}");
 
     let runs = [StoredRun::from_run(&Concluded::of_record(&record), None)];
     let lines = history::failed_figures(&runs, &HistoryQuery::of_answer());

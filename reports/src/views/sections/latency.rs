@@ -116,26 +116,28 @@ impl Sections<'_> {
 
     pub(super) fn parts(&self) -> Option<Section> {
         let phase = self.run.latency_phase()?;
-        let mut kinds =
-            vec![("response", Kind::Response), ("service", Kind::Service), ("lag", Kind::ScheduleLag)];
+        // A service responds when it has finished a message, so its broker's answer needs another name.
+        let (answer, title) =
+            if self.run.kind.is_behind_broker { ("broker", "Broker") } else { ("response", "Response") };
+        let mut kinds = vec![
+            (answer, Kind::Response, Metric::ResponseP95),
+            ("service", Kind::Service, Metric::ServiceP95),
+            ("lag", Kind::ScheduleLag, Metric::ScheduleLagP99),
+        ];
         let explained = if self.run.counted == Counted::Messages {
-            kinds.push(("end to end", Kind::EndToEnd));
-            "Response = due to acknowledged; service = sent to acknowledged; lag = due to sent, queuebench's own \
-             share; end to end = due to received by the consumer."
+            kinds.push(("end to end", Kind::EndToEnd, Metric::EndToEndP95));
+            "= due to acknowledged; service = sent to acknowledged; lag = due to sent, queuebench's own share; end to end \
+             = due to received by the consumer."
         } else {
-            "Response = due to answered; service = sent to answered; lag = due to sent, queuebench's own share."
+            "= due to answered; service = sent to answered; lag = due to sent, queuebench's own share."
         };
         let all: Vec<(&Subject, Vec<Part>)> = self
             .run
             .subjects
             .iter()
             .map(|subject| {
-                let part = |(name, kind)| {
-                    let merged = subject.pooled(self.histograms, &phase, kind);
-                    let us = merged.map(|merged| [0.5, 0.95, 0.99].map(|level| us_at(&merged, level)));
-                    Part { name, us: us.map(|us| (us, Scale::alone(Unit::Microseconds, us[1]))) }
-                };
-                (subject, kinds.iter().copied().map(part).collect::<Vec<_>>())
+                let part = |&(name, kind, metric)| self.part(subject, &phase, name, kind, metric);
+                (subject, kinds.iter().map(part).collect::<Vec<_>>())
             })
             .filter(|(_, parts)| parts.iter().any(|part| part.us.is_some()))
             .collect();
@@ -145,10 +147,11 @@ impl Sections<'_> {
         let mut charts = Vec::new();
         for (index, (subject, parts)) in all.iter().enumerate() {
             let id = format!("chart-parts-{index}");
-            let names: Vec<_> = kinds.iter().map(|(name, _)| *name).collect();
-            let title = format!("{}: {}", subject.name, and(&names));
+            let names: Vec<_> = kinds.iter().map(|(name, ..)| *name).collect();
+            let heading = format!("{}: {}", subject.name, and(&names));
             let rows = parts.iter().map(|part| {
-                let figures = [0, 1, 2].map(|at| or_dash(part.us.as_ref().map(|(us, _)| millis(us[at]))));
+                let figures =
+                    [0, 1, 2].map(|at| or_dash(part.us.as_ref().map(|(us, _)| ms_or_failed(us[at]))));
                 [part.name.to_owned()].into_iter().chain(figures).collect()
             });
             let plot = Parts {
@@ -158,17 +161,42 @@ impl Sections<'_> {
                 axis: axis.clone(),
             };
             let description = "One bar per kind of latency from p50 to p99 with a dot at p95.";
-            let chart = Chart::new(&id, &title, description, Plot::Parts(plot)).with_caption("");
+            let chart = Chart::new(&id, &heading, description, Plot::Parts(plot)).with_caption("");
             charts.push(chart.with_data(&["Latency", "p50 ms", "p95 ms", "p99 ms"], rows));
         }
         section(
             "parts",
             "Where the time goes",
-            &format!("p50 to p99 with a dot at p95, {}. {explained}", self.run.load_of(&phase)),
+            &format!("p50 to p99 with a dot at p95, {}. {title} {explained}", self.run.load_of(&phase)),
             "four",
             charts,
         )
     }
+
+    fn part(&self, subject: &Subject, phase: &str, name: &'static str, kind: Kind, metric: Metric) -> Part {
+        let Some(merged) = subject.pooled(self.histograms, phase, kind) else {
+            return Part { name, us: None };
+        };
+        // A request that failed was still sent on time.
+        let served_share =
+            if kind == Kind::ScheduleLag { 1.0 } else { subject.served_share(phase, metric, merged.len()) };
+        let us = [0.5, 0.95, 0.99].map(|level| us_among_all(&merged, served_share, level));
+        let label = match us.map(f64::is_finite) {
+            [_, _, true] => Scale::alone(Unit::Microseconds, us[1]),
+            [_, true, false] => "p99 failed".to_owned(),
+            _ => "p95 failed".to_owned(),
+        };
+        Part { name, us: Some((us, label)) }
+    }
+}
+
+/// The latency at a quantile of all messages, of which `histogram` has the `served_share`. Infinite if it has failed.
+fn us_among_all(histogram: &Histogram<u64>, served_share: f64, quantile: f64) -> f64 {
+    if quantile > served_share { f64::INFINITY } else { us_at(histogram, quantile / served_share) }
+}
+
+fn ms_or_failed(us: f64) -> String {
+    if us.is_finite() { millis(us) } else { "failed".to_owned() }
 }
 
 /// The highest quantile that `count` samples can resolve.
@@ -186,9 +214,9 @@ pub(crate) fn percentile_points(
     let mut points: Vec<(f64, f64)> = (0..)
         .map(|step| 1.0 - 10_f64.powf(-f64::from(step) / f64::from(STEPS_PER_DECADE)))
         .take_while(|quantile| *quantile < end)
-        .map(|quantile| (quantile, us_at(histogram, quantile / served_share)))
+        .map(|quantile| (quantile, us_among_all(histogram, served_share, quantile)))
         .collect();
-    points.push((end, us_at(histogram, end / served_share)));
+    points.push((end, us_among_all(histogram, served_share, end)));
     points
 }
 

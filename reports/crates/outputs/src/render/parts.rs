@@ -18,8 +18,8 @@ const ROW: f64 = 28.0;
 
 pub(super) fn draw(caption: &Caption<'_>, plot: &Parts) -> String {
     let &Parts { ref subject, ink, ref parts, ref axis } = plot;
-    let marks =
-        parts.iter().flat_map(|part| &part.us).map(|([p50, _, p99], text)| (*p50, *p99, text.as_str()));
+    let bars = parts.iter().flat_map(|part| &part.us).filter(|([.., p99], _)| p99.is_finite());
+    let marks = bars.map(|([p50, _, p99], text)| (*p50, *p99, text.as_str()));
     let mut margin = MARGIN;
     let figures = ValueLabels::place(axis, SIZE.width, &mut margin, marks);
     chart(caption, SIZE, margin, (axis.clone(), Axis::linear(0.0, 1.0)), |sheet| {
@@ -28,13 +28,16 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &Parts) -> String {
         let mut y = MARGIN.top + ROW / 2.0;
         for part in parts {
             sheet.text((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name);
-            if let Some((us, text)) = &part.us {
+            if let Some((us, text)) = &part.us
+                && us[2].is_finite()
+            {
                 let [low, dot, high] = us.map(|us| sheet.x_of(us));
                 sheet.segment_with((low, y), (high, y), ink, 4.0, 0.4);
                 sheet.pixel_dot((dot, y), 4.0, ink);
                 figures.write(sheet, (low, high), y + 4.0, text);
             } else {
-                sheet.text((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, "not measured");
+                let text = part.us.as_ref().map_or("not measured", |(_, failed)| failed);
+                sheet.text((MARGIN.left + 6.0, y + 4.0), HPos::Left, Ink::Dim, false, text);
             }
             y += ROW;
         }
