@@ -34,6 +34,8 @@ image() {
     for file in $(ldd "${files[@]}" 2>/dev/null | grep -v ':$' | grep -o '/[^ ]*' | sort -u); do
         install -D "$(realpath "$file")" "$root$file"
     done
+    # The loader finds a library outside its own folders only through this file.
+    install -D /etc/ld.so.cache "$root/etc/ld.so.cache"
     tar -C "$root" -c . | docker import --change "ENTRYPOINT [\"/usr/local/bin/${2##*/}\"]" --change 'USER 10001' \
         --change 'ENV PATH=/usr/local/bin JAEGER_LISTEN_HOST=0.0.0.0' - "$project-$1" >/dev/null
     images+=("$project-$1")
