@@ -229,6 +229,14 @@ fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
 }
 
 #[test]
+#[ignore = "needs Python"]
+fn a_queue_that_cannot_count_passes_once_every_job_is_done() {
+    let dir = profile("", &[("own", troubled("countless", ""))]);
+    assert_exit(&queuebench(dir.path(), &RUN), 0);
+    assert_eq!(trial(dir.path(), 0)["delivery"]["received"], 100);
+}
+
+#[test]
 #[ignore = "needs Python, and more than ten seconds"]
 fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
     let dir = profile("drain_deadline = '3s'", &[("own", troubled("raise gone", ""))]);

@@ -4,6 +4,7 @@
   and with `die` the process of the job ends and is replaced;
 - repeat: the tenth job is done five times;
 - uncounted: the program cannot count held jobs;
+- countless: it cannot count any;
 - gone: the program says that its queue does not exist;
 - exit-with-server: the producer creates a NATS stream, and the worker exits when a server hangs up.
 """
@@ -51,6 +52,8 @@ def produce() -> None:
             say("sent", id=order["id"])
         elif order["type"] == "depth" and "gone" in TROUBLE:
             say("no-depth", why="no such folder", gone=True)
+        elif order["type"] == "depth" and "countless" in TROUBLE:
+            say("no-depth", why="it cannot count")
         elif order["type"] == "depth":
             say("depth", waiting=len(list(FOLDER.glob("*.job"))), held=None if "uncounted" in TROUBLE else 0)
 

@@ -237,6 +237,13 @@ impl Queue for Program {
             Err(DepthError::Gone { .. }) if in_work > 0 => {
                 return Err(failed("it no longer exists, and workers have not ended all their jobs").into());
             }
+            // Some brokers cannot count their messages. Once every job is done, no count could show a loss. A queue that
+            // has counted before is in trouble instead.
+            Err(DepthError::Failed(_))
+                if activity.depth.is_none() && activity.jobs.missing + in_work == 0 =>
+            {
+                return Ok(Depth { ready: None, unacknowledged: None });
+            }
             answer => answer?,
         };
         let cannot_count_held = held.is_none() || self.launcher.config.hides_held_jobs();
