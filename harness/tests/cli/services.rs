@@ -35,6 +35,10 @@ fn an_error_names_the_flag() {
         ("--at nats=127.0.0.1:1 --then retry@", "want NAME, NAME@GROUP or `none`"),
         ("--at nats=127.0.0.1:1 --then retry --then none", "--then cannot be `none` beside a stage"),
         ("--at nats=127.0.0.1:1 --dead-letters *", "--dead-letters covers where the messages go"),
+        (
+            "--at nats=127.0.0.1:1 --dead-letters dlt --drain-deadline 9s",
+            "--timeout must be at least 1s, and below",
+        ),
         ("--at nats=127.0.0.1:1 --header to={{body.customer}}", "has no value for `{{body.customer}}`"),
         ("--at nats=127.0.0.1:1 --field body", "--field has no effect"),
         (

@@ -15,6 +15,7 @@ use crate::run::experiment::service::ServiceOptions;
 /// The messages of a service, where they go, and what shows that it is done with them.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("seen").args(["group", "results"]).required(true).multiple(true)))]
+#[command(group(ArgGroup::new("awaited").args(["results", "dead_letters"]).multiple(true)))]
 pub(crate) struct ServiceFlags {
     /// The topic, subject, stream, queue or exchange that the service reads. It must exist
     #[arg(long, value_name = "NAME")]
@@ -61,8 +62,9 @@ pub(crate) struct ServiceFlags {
     /// The routing key of the results, if they go to an exchange [default: all of a fanout or topic exchange]
     #[arg(long, value_name = "KEY", requires = "results")]
     results_key: Option<String>,
-    /// A result that takes longer is late. After so long without any, the remaining ones are missing [default: 10s]
-    #[arg(long, value_name = "SPAN", requires = "results")]
+    /// A result that takes longer is late. After so long without any, the remaining ones are missing. Dead letters are
+    /// read for so long after the last message [default: 10s]
+    #[arg(long, value_name = "SPAN", requires = "awaited")]
     timeout: Option<Span>,
     /// How long the service may take to catch up after the load [default: the profile's; without one, 45s, or 75s for a group on Kafka]
     #[arg(long, value_name = "SPAN")]

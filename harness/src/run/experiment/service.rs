@@ -253,7 +253,10 @@ fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
         ));
     }
     if let Some(name) = config.dead_letters() {
-        lines.push(format!("A message that arrives in `{name}` would count as failed."));
+        lines.push(format!(
+            "A message that arrives in `{name}` would count as failed, until {} after the last one is done.",
+            config.timeout
+        ));
     }
     if let Some((results, place)) = config.results.as_ref().zip(config.id_place.as_ref()) {
         lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));

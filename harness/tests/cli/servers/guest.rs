@@ -233,6 +233,11 @@ fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
     assert_exit(&crate::finish(run, std::time::Duration::from_secs(120)), 130);
     assert_eq!(given.subject()["trials"][0]["delivery"]["lost"], 0);
     assert_eq!(number(given, "DBSIZE"), 0);
+
+    // The retries and dead letters of a service lie on another node than its stream.
+    given.tell("XGROUP CREATE load shop 0 MKSTREAM");
+    owner.tell("XADD load-retry * payload cart\r\nXADD load:dlq * payload cart");
+    assert_eq!(super::service_brokers::neighbours_on(given, "load", "shop"), ["load-retry", "load:dlq"]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn only_a_terminal_gets_the_values_of_messages_and_results() {
             4,
         ),
         host.load_with_exit(&format!("--message order.json {results} --match body.due"), 1),
-        host.load_with_exit("--message order.json --group shop --dead-letters bills", 4),
+        host.load_with_exit("--message order.json --group shop --dead-letters bills --timeout 1s", 4),
         host.load_with_exit("--message dump.json --group shop", 0),
         host.load_with_exit("--message orders --group shop --shards 2", 0),
     ]);

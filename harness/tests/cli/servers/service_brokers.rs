@@ -6,7 +6,7 @@ use std::time::Duration;
 use queuebench_queue::Durability::ProcessCrash;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::Message;
-use queuebench_queue::service::{self, Destination, Gap, Group, Load, LoadKeys, Results};
+use queuebench_queue::service::{self, Destination, Gap, Group, Load, LoadKeys, Results, Role};
 use queuebench_queue::{Outcome, Producer, QueueConfig};
 use serde_json::{Value, json};
 
@@ -21,6 +21,14 @@ fn named(name: &str) -> Destination {
 
 fn keyed(name: &str) -> Destination {
     Destination { has_keys: true, ..named(name) }
+}
+
+/// The names of the streams that may take the retries and dead letters of a group on Redis.
+pub(super) fn neighbours_on(host: &Host, stream: &str, group: &str) -> Vec<String> {
+    let broker = Broker::at(host, &host.address);
+    let neighbours = broker.wait(broker.watch(&named(stream), group).neighbours()).expect("it answers");
+    assert_eq!(neighbours.blind_spot, None);
+    neighbours.found.into_iter().map(|one| one.name).collect()
 }
 
 fn cause(gap: Option<Gap>) -> String {
@@ -144,6 +152,13 @@ fn what_redis_removes_too_early_is_a_gap() {
     let (count, _, cause) = redis.finish(deleted);
     assert!(count == 3 && cause.starts_with("2 entries of `bills` were deleted"), "{count}: {cause}");
     assert!(app.finish(deleted_for_app).2.contains("only `XINFO STREAM` shows"));
+
+    // The search for neighbours goes on after a name that the user may not ask for.
+    host.tell("ACL SETUSER app resetkeys ~carts ~carts:dlq +xinfo +xpending");
+    add("carts:dlq");
+    let neighbours = app.wait(app.watch(&named("carts"), "shop").neighbours()).expect("it answers");
+    assert_eq!(Vec::from_iter(neighbours.found.iter().map(|one| &one.name)), ["carts:dlq"]);
+    assert_eq!(neighbours.blind_spot.as_deref(), Some("it may not ask `XINFO STREAM carts-retry`"));
 }
 
 /// Changes the topology as its owner.
@@ -197,6 +212,7 @@ fn long_check_a_load_through_rabbitmq_harms_nobody_and_knows_the_brokers_own_doi
     owner.queue("carts", &json!({}));
     refuses_before_sending(&owner, &plain, &managed);
     notices_limits(&owner, &plain, &managed);
+    counts_dead_letters_below_limits(&owner, &plain, &managed);
     leaves_out_copies(&owner, &plain);
     leaves_without_nacks(&owner, &plain);
     pushes_nothing_out(&owner, &plain, &managed);
@@ -260,6 +276,33 @@ fn notices_limits(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
         let mut group = broker.watch(&to, name);
         broker.send(&to, "", 5);
         let cause = cause(broker.wait(group.look()).expect("it answers").gap);
+        assert!(cause.contains(wanted), "{name}: {cause}");
+    }
+}
+
+fn counts_dead_letters_below_limits(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
+    let dead_letters = |name| Destination { role: Role::DeadLetters, ..named(name) };
+    owner.queue("failed", &json!({ "x-max-length": 3 }));
+    plain.send(&named("failed"), "", 1);
+    let load = "--to carts --group carts --dead-letters failed";
+    assert_fails(&plain.load(load), 1, "a policy may limit it");
+    let quiet = managed.read(dead_letters("failed"), &named("carts"));
+    assert_eq!(managed.finish(quiet).2, "none");
+    let filled = managed.read(dead_letters("failed"), &named("carts"));
+    plain.send(&named("failed"), "", 5);
+    assert!(managed.finish(filled).2.contains("at its length limit of 3"));
+    assert_fails(&managed.load(load), 1, "at its length limit of 3");
+
+    // A stage may drop messages too. But in one that nobody reads, a TTL only delays them.
+    for (name, arguments, wanted) in [
+        ("crowded", json!({ "x-max-length": 3 }), "length limit of 3"),
+        ("delay", json!({ "x-message-ttl": 1 }), "none"),
+    ] {
+        owner.queue(name, &arguments);
+        let to = named(name);
+        let mut group = plain.watch(&Destination { role: Role::Stage, ..to.clone() }, name);
+        plain.send(&to, "", 5);
+        let cause = cause(plain.wait(group.look()).expect("it answers").gap);
         assert!(cause.contains(wanted), "{name}: {cause}");
     }
 }

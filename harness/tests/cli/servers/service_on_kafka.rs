@@ -211,6 +211,31 @@ impl Kafka<'_> {
         assert!(state.lag >= Some(30), "{state:?}");
     }
 
+    fn does_not_take_an_open_transaction_for_the_end(&self) {
+        let transactions = json!({ "transactional_id": "other", "max_messages": 2, "interval_ms": 20_000 });
+        let queue = self.0.create("failed", &json!({ "partitions": 1, "transactions": transactions }));
+        self.commit("support", "failed", 0);
+        let mut group = self.watch("failed", "support").expect("it is watched");
+        let runtime = &self.0.runtime;
+        let producer = runtime.block_on(Producer::open(&queue, 2)).expect("a producer");
+        let open = runtime.block_on(producer.publish(Message::new("other"))).expect("sent");
+        self.look_until(&mut *group, "the transaction is open", |state| state.lag == Some(1));
+
+        let read = || runtime.block_on(service::read(&self.config(), &named("failed"))).expect("it is read");
+        let [mut idle, mut blocked, mut patient] = [read(), read(), read()];
+        let mut letters = Vec::new();
+        assert_eq!(runtime.block_on(idle.finish(&mut letters)), None, "nothing lies behind it");
+        self.fill("failed", 3, &json!({ "partitions": 1 }));
+        let gap = runtime.block_on(blocked.finish(&mut letters)).expect("a gap");
+        assert!(gap.explains_missing && gap.cause.contains("open transaction"), "{gap:?}");
+
+        // Its second message ends the transaction.
+        runtime.block_on(async { producer.publish(Message::new("other")).await.expect("sent").await });
+        assert_eq!(runtime.block_on(open), Outcome::Acknowledged);
+        assert_eq!(runtime.block_on(patient.finish(&mut letters)), None);
+        assert_eq!(letters.len(), 4);
+    }
+
     fn sees_what_members_read(&self) {
         self.topic("later");
         self.join("fresh", "consumer", "later");
@@ -292,8 +317,14 @@ fn long_check_a_topic_that_we_may_not_describe_may_be_a_stage() {
     host.sees_a_kafka_group_on_all_its_topics();
 
     let kafka = Kafka(&host);
+    kafka.does_not_take_an_open_transaction_for_the_end();
     kafka.hide("later");
     let mut group = kafka.watch("input", "fresh").expect("it is watched");
     let state = kafka.look_until(&mut *group, "it answers", |_| true);
     assert!(state.gap.as_ref().is_some_and(|gap| gap.cause.contains("`later`")), "{state:?}");
+
+    let mut blind_spot = || host.runtime.block_on(group.neighbours()).expect("it answers").blind_spot;
+    assert_eq!(blind_spot(), None);
+    kafka.hide("input-dlt");
+    assert_eq!(blind_spot().as_deref(), Some("it may not describe topics like `input-dlt`"));
 }

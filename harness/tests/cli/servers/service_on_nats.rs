@@ -173,6 +173,21 @@ impl Nats {
         assert!(cause(results.finish(&mut Vec::new()).await).contains("republishes the run's messages"));
     }
 
+    /// The stream gets the message by another way than our subscription, as if a route of a cluster had lost it.
+    async fn notices_what_it_has_not_heard(&self) {
+        let renaming = json!({ "src": "detour", "dest": "failed" });
+        self.stream("FAILED", json!({ "subjects": ["failed", "detour"], "subject_transform": renaming }))
+            .await;
+        for (subject, wanted) in
+            [("failed", ""), ("detour", "stored 1 messages, and queuebench's subscription heard only 0")]
+        {
+            let mut results = read(&self.config, &named("shop.old"), "failed").await;
+            self.result(subject, None, "order".to_owned()).await;
+            let cause = cause(results.finish(&mut Vec::new()).await);
+            assert!(cause.contains(wanted) && cause.is_empty() == wanted.is_empty(), "{subject}: {cause}");
+        }
+    }
+
     async fn holds_results_against_their_stream(&self) {
         let full = json!({ "subjects": ["bills"], "max_msgs": 2, "discard": "new" });
         let shared = json!({ "subjects": ["bills", "mails"], "max_msgs": 6, "discard": "new" });
@@ -282,6 +297,7 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
         };
         nats.leaves_out_the_servers_copies().await;
         nats.holds_results_against_their_stream().await;
+        nats.notices_what_it_has_not_heard().await;
         nats.notices_a_consumer_that_gives_up().await;
         nats.watches_a_mirror_and_no_other_copy().await;
         nats.reports_duplicates().await;
@@ -296,11 +312,10 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
     );
     let run = crate::queuebench(host.dir.path(), &crate::words(&load));
     crate::assert_fails(&run, 1, "the run's messages went to the stream `SHOP`");
-    assert!(
-        crate::text(&run.stderr).contains("may not subscribe to `$JS.EVENT"),
-        "{}",
-        crate::text(&run.stderr)
-    );
+    let warnings = crate::words(&crate::text(&run.stderr)).join(" ");
+    for right in ["may not subscribe to `$JS.EVENT", "may not ask `$JS.API.STREAM.LIST`"] {
+        assert!(warnings.contains(right), "{warnings}");
+    }
 }
 
 #[test]

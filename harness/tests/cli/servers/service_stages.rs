@@ -11,8 +11,8 @@ use queuebench_queue::{Delivery as _, Producer, Subscriber as _};
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::host::Host;
-use crate::{assert_exit, assert_fails, record, text, words};
+use super::host::{Host, exchange};
+use crate::{assert_exit, assert_fails, queuebench, record, text, words};
 
 const RETRY: Duration = Duration::from_millis(300);
 
@@ -72,8 +72,9 @@ impl Host {
     fn follows_retries(&self, input: &str, retries: &str, dead_letters: &str) -> Service {
         let service = self.serve_with_retries();
         service.gives_up.store(true, Relaxed);
-        let load =
-            format!("{input} --rate 10/s --duration 1s --then {retries} --dead-letters {dead_letters}");
+        let load = format!(
+            "{input} --rate 10/s --duration 1s --then {retries} --dead-letters {dead_letters} --timeout 1s"
+        );
         let failing = self.load_service(&load);
         assert_exit(&failing, 4);
         let said = words(&text(&failing.stdout)).join(" ");
@@ -98,7 +99,7 @@ fn a_service_is_followed_through_each_retry_and_into_its_dead_letters() {
 
     service.gives_up.store(true, Relaxed);
     let load = "--to carts --group shop --rate 10/s --duration 500ms";
-    let allowed = "--then carts-retry --dead-letters carts-dlt --gate dead_letters<=1";
+    let allowed = "--then carts-retry --dead-letters carts-dlt --timeout 1s --gate dead_letters<=1";
     assert_exit(&host.load_service(&format!("{load} {allowed}")), 0);
 
     let unnamed = host.load_service(&format!("{load} --gate p95<60s"));
@@ -112,6 +113,36 @@ fn a_service_is_followed_through_each_retry_and_into_its_dead_letters() {
     let mistyped = host.load_service(&load.replace("shop", "shpo"));
     assert_fails(&mistyped, 1, "has no group `shpo` (did you mean `shop`?)");
     assert_eq!((text(&mistyped.stderr).matches("shpo").count(), text(&mistyped.stdout).as_str()), (1, ""));
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn dead_letters_are_read_until_the_timeout_and_a_gap_there_is_no_pass() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let address = host.server.address().to_owned();
+    let _service = host.serve_with(Duration::ZERO, move |number, body| {
+        let address = address.clone();
+        let letter = format!("XADD failed * payload '{body}'\r\nQUIT\r\n");
+        if number == 1 {
+            std::thread::spawn(move || {
+                std::thread::sleep(Duration::from_millis(1_500));
+                exchange(&address, &letter);
+            });
+        }
+        vec![body]
+    });
+    let load = "--to carts --group shop --rate 10/s --duration 100ms";
+    let late = host.load_service(&format!("{load} --dead-letters failed --timeout 3s"));
+    assert_exit(&late, 4);
+
+    // All results are there, but nothing shows this user whether an empty stream has lost entries.
+    host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping +info");
+    let blind = format!(
+        "load --at redis=redis://app:hunter2@{} --to carts --message cart.json --rate 10/s --duration 100ms --results bills \
+         --match body.cart --dead-letters empty --timeout 1s",
+        host.server.address()
+    );
+    assert_fails(&queuebench(host.dir.path(), &words(&blind)), 1, "may have missed dead letters in `empty`");
 }
 
 #[test]

@@ -76,7 +76,7 @@ pub struct Destination {
     pub may_take: bool,
     /// For results: where our own messages go.
     pub input: Option<Box<Destination>>,
-    /// What we have sent there.
+    /// What we have sent there. For a stage or the dead letters, what we have sent to the service.
     pub published: Published,
     pub role: Role,
     /// Which of its group's other topics are watched too.
@@ -239,6 +239,14 @@ pub struct Neighbour {
     pub group: Option<String>,
 }
 
+/// The result of a search for a service's retries and dead letters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Neighbours {
+    pub found: Vec<Neighbour>,
+    /// Why there may be more, like ``it may not describe the topic `orders-retry` ``.
+    pub blind_spot: Option<String>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The group has passed all offsets below this one, except those in `pending`.
@@ -257,9 +265,9 @@ pub trait Group: Send + Sync {
 
     fn look(&mut self) -> BoxFuture<'_, Result<GroupState, QueueError>>;
 
-    /// Those that we may see.
-    fn neighbours(&mut self) -> BoxFuture<'_, Result<Vec<Neighbour>, QueueError>> {
-        Box::pin(async { Ok(Vec::new()) })
+    /// A missing right is no error, but a blind spot.
+    fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
+        Box::pin(async { Ok(Neighbours::default()) })
     }
 
     /// Two with the same id have the same messages in their lag.

@@ -43,7 +43,7 @@ pub(crate) use fields::{describe_fields, places};
 pub(crate) use ids::Ids;
 pub(crate) use matching::{Fit, Match, Matcher, locate};
 pub use observers::check_names;
-pub(crate) use observers::{Groups, Observers, unread_stage};
+pub(crate) use observers::{Groups, Observers, unsearched};
 #[cfg(test)]
 pub(crate) use passing::Way;
 pub(crate) use passing::{Passed, Poll};
@@ -184,7 +184,7 @@ impl Queue for Service {
 
     /// The messages that the service may still finish, or its group may still pass.
     async fn depth(&self) -> Result<Depth, QueueError> {
-        let open = self.under_way.may_still_come(clock::now(), clock::nanos(self.config.timeout.0));
+        let open = self.under_way.may_still_come(clock::now(), self.config.timeout.0);
         Ok(Depth { ready: Some(open), unacknowledged: Some(0) })
     }
 

@@ -156,6 +156,11 @@ impl ServiceConfig {
         self.dead_letters.as_deref().filter(|name| *name != NONE)
     }
 
+    /// Whether the user has said both where retries go and where dead letters go, be that nowhere.
+    pub(crate) fn names_its_detours(&self) -> bool {
+        !self.then.is_empty() && self.dead_letters.is_some()
+    }
+
     /// The group that reads a stage.
     pub fn group_of<'a>(&'a self, stage: &'a Stage) -> &'a str {
         if let Some(own) = &stage.group {
@@ -207,7 +212,8 @@ impl ServiceConfig {
         self.check_against_broker(sends_keys)?;
 
         let deadline = profile.drain_deadline;
-        let outlasts_trial = self.results.is_some() && self.timeout >= deadline;
+        let is_awaited = self.results.is_some() || self.dead_letters().is_some();
+        let outlasts_trial = is_awaited && self.timeout >= deadline;
         if self.timeout.0 < Duration::from_secs(1) || outlasts_trial {
             return refuse(
                 "timeout",

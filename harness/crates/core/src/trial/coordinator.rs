@@ -333,6 +333,11 @@ impl Coordinator<'_> {
         {
             holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
         }
+        // This is no part of the drain, so it takes no time from a service that is done just before the deadline.
+        let lingering = self.topics[0].receivers().time_to_linger();
+        if doubt.is_none() && !lingering.is_zero() {
+            tokio::time::sleep(lingering).await;
+        }
         // If consumers saw the end of the queue after all, a missing message is not merely late.
         Drained { deadline_passed: has_passed && doubt.is_some(), doubt, gone: drain.answer_if_gone() }
     }

@@ -11,7 +11,7 @@ use super::topic::Pending;
 use super::{Topic, TrialError};
 use crate::client::program::{History, Program};
 use crate::client::service::{Notices, Service};
-use crate::clock::Nanos;
+use crate::clock::{self, Nanos};
 use crate::profile::Profile;
 
 /// The receiving side of a trial. The trial calls these methods in the order in which they stand here.
@@ -42,6 +42,11 @@ pub(crate) trait Receivers: Send + Sync {
     /// Returns the warnings that the user should see while the load runs, or `None` if these receivers never have any.
     fn notices(&self) -> Option<&Notices> {
         None
+    }
+
+    /// Returns how much longer the trial must watch after a complete drain, since a message that is done may yet fail.
+    fn time_to_linger(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Adds the receivers' own figures to the trial, before the ledger gives its verdict on delivery.
@@ -148,6 +153,13 @@ impl Receivers for Service {
 
     fn notices(&self) -> Option<&Notices> {
         Some(&self.notices)
+    }
+
+    fn time_to_linger(&self) -> Duration {
+        if self.config.dead_letters().is_none() {
+            return Duration::ZERO;
+        }
+        self.config.timeout.0.saturating_sub(self.under_way.quiet_time(clock::now()))
     }
 
     fn add_seen(&self, seen: Seen, trial: &mut Trial, profile: &Profile) {

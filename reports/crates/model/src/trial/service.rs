@@ -90,7 +90,7 @@ pub struct Arrivals {
     pub of_others: u64,
     /// Those that do not show whose they are.
     pub unidentified: u64,
-    /// Whether it is a stage that we could not read. The counts say nothing then.
+    /// Whether it is a stage that we could not read to its end. The counts say nothing then.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_unread: bool,
 }

@@ -96,7 +96,10 @@ impl Probe {
         status: &Arc<ClientStatus>,
     ) -> Result<Arc<BaseConsumer<Self>>, KafkaError> {
         // Otherwise a log seems to end at its first open transaction, and a queue with a backlog seems empty.
-        token::create(settings.set("isolation.level", "read_uncommitted"), Self(Arc::clone(status)))
+        settings.set("isolation.level", "read_uncommitted");
+        // It also asks for topics that need not exist, whatever the user's properties say.
+        settings.set("allow.auto.create.topics", "false");
+        token::create(&settings, Self(Arc::clone(status)))
     }
 }
 

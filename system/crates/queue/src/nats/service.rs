@@ -19,6 +19,7 @@ mod link;
 mod results;
 mod stored;
 mod streams;
+mod unheard;
 
 use consumer::Consumer;
 use link::Link;

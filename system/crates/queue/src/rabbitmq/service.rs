@@ -95,7 +95,7 @@ impl Broker for Rabbitmq {
     fn read<'a>(config: &'a RabbitmqConfig, from: &'a Destination) -> Opening<'a, Box<dyn Results>> {
         Box::pin(async move {
             if from.role == Role::DeadLetters
-                && let Some(queue) = dead_letters::Growth::open(config, &from.name).await?
+                && let Some(queue) = dead_letters::Growth::open(config, from).await?
             {
                 return Ok(Box::new(queue) as _);
             }

@@ -98,6 +98,10 @@ impl Control {
         Ok(Self { config, connection: Mutex::new(Some(connection)), old_end: OnceLock::new() })
     }
 
+    pub(super) fn config(&self) -> &RedisConfig {
+        &self.config
+    }
+
     pub(super) async fn request(&self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
         let mut slot = self.connection.lock().await;
         // Take the connection out, so that cancelling this call drops it together with its unread reply.

@@ -14,6 +14,7 @@ use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Ter
 
 mod extent;
 mod group;
+mod neighbours;
 mod removal;
 mod tail;
 

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use queuebench_queue::service::{
-    self, Destination, Detour, Gap, Group, GroupState, Neighbour, OtherPartition, Relation, Results, Role,
-    Sight,
+    self, Destination, Detour, Gap, Group, GroupState, Neighbour, Neighbours, OtherPartition, Relation,
+    Results, Role, Sight,
 };
 use queuebench_queue::{QueueConfig, QueueError};
 
@@ -31,23 +31,24 @@ impl Observers {
         let mut this = Self::default();
         let mut warnings = Vec::new();
         if let Some(mut groups) = Groups::find(config, broker, to).await? {
-            groups.look_around(config, broker).await;
+            warnings.extend(groups.look_around(config, broker).await);
             let first = groups.look().await?;
             for (index, (stage, sight)) in config.stages().zip(groups.sights_of_stages()).enumerate() {
                 // A queue that shows only its depth has nothing to read either.
                 if sight == Sight::Deliveries {
                     continue;
                 }
-                match service::read(broker, &destination(config, &stage.name, Role::Stage)).await {
-                    Ok(reader) => this.stages.push((index, reader)),
-                    Err(error) => warnings.push(unread_stage(&stage.name, &error)),
-                }
+                let reader = service::read(broker, &destination(config, &stage.name, Role::Stage)).await?;
+                this.stages.push((index, reader));
             }
             this.groups = Some((groups, first));
         }
         if let Some(name) = config.dead_letters() {
-            this.dead_letters =
-                Some(service::read(broker, &destination(config, name, Role::DeadLetters)).await?);
+            let from = Destination {
+                published: to.published.clone(),
+                ..destination(config, name, Role::DeadLetters)
+            };
+            this.dead_letters = Some(service::read(broker, &from).await?);
         }
         if let Some(from) = config.destination_of_results(to) {
             this.results = Some(service::read(broker, &from).await?);
@@ -61,9 +62,11 @@ impl Observers {
     }
 }
 
-pub(crate) fn unread_stage(name: &str, error: &dyn std::fmt::Display) -> String {
+/// Says that the search for neighbours is incomplete, and how to do without it.
+pub(crate) fn unsearched(reason: &dyn std::fmt::Display) -> String {
     format!(
-        "queuebench cannot read the stage `{name}`, so each message counts as going through it once: {error}"
+        "queuebench may miss retries and dead letters that you have not named ({reason}); give --then and --dead-letters, each \
+         with a name or `none`"
     )
 }
 
@@ -106,7 +109,10 @@ impl Groups {
         let mut ids = HashSet::from([main.id()]);
         let mut stages = Vec::new();
         for (index, stage) in config.stages().enumerate() {
-            let at = destination(config, &stage.name, Role::Stage);
+            let at = Destination {
+                published: to.published.clone(),
+                ..destination(config, &stage.name, Role::Stage)
+            };
             let group = service::watch(broker, &at, config.group_of(stage)).await?;
             let adds_lag = ids.insert(group.id());
             stages.push(StageGroup { name: at.name, relation: Relation::Named(index), group, adds_lag });
@@ -114,12 +120,19 @@ impl Groups {
         Ok(Some(Self { main, stages, neighbours: Vec::new() }))
     }
 
-    /// Notes the neighbours. A result may come late from one that takes retries, so its group is watched too.
-    async fn look_around(&mut self, config: &ServiceConfig, broker: &QueueConfig) {
-        self.neighbours = self.unnamed_neighbours(config).await.unwrap_or_default();
-        if config.results.is_none() {
-            return;
+    /// Notes the neighbours. A result may come late from one that takes retries, so its group is watched too. Returns a
+    /// warning if we may not see them all.
+    async fn look_around(&mut self, config: &ServiceConfig, broker: &QueueConfig) -> Option<String> {
+        // After a failure, all that the search at the end finds count as grown.
+        let Neighbours { found, blind_spot } = self.unnamed_neighbours(config).await.unwrap_or_default();
+        self.neighbours = found;
+        if config.results.is_some() {
+            self.watch_retries(config, broker).await;
         }
+        blind_spot.map(|reason| unsearched(&reason))
+    }
+
+    async fn watch_retries(&mut self, config: &ServiceConfig, broker: &QueueConfig) {
         for Neighbour { name, group, .. } in &self.neighbours {
             if let Some(group) = group
                 && let Ok(group) =
@@ -136,19 +149,25 @@ impl Groups {
     }
 
     /// The queues beside the watched one that the user has neither named nor ruled out.
-    async fn unnamed_neighbours(&mut self, config: &ServiceConfig) -> Result<Vec<Neighbour>, QueueError> {
+    async fn unnamed_neighbours(&mut self, config: &ServiceConfig) -> Result<Neighbours, QueueError> {
+        if is_ruled_out(config, Detour::Retries) && is_ruled_out(config, Detour::DeadLetters) {
+            return Ok(Neighbours::default());
+        }
         let mut all = self.main.neighbours().await?;
-        all.retain(|one| !has_user_named(config, &one.name) && !is_ruled_out(config, one.detour));
+        all.found.retain(|one| !has_user_named(config, &one.name) && !is_ruled_out(config, one.detour));
+        if config.names_its_detours() {
+            all.blind_spot = None;
+        }
         Ok(all)
     }
 
     /// The neighbours that got a message since the start, or may have.
-    pub(crate) async fn grown_neighbours(&mut self, config: &ServiceConfig) -> Vec<Neighbour> {
-        let Ok(mut all) = self.unnamed_neighbours(config).await else { return self.neighbours.clone() };
-        let first_mark =
-            |name: &str| self.neighbours.iter().find(|one| one.name == name).map_or(0, |one| one.mark);
-        all.retain(|one| one.mark != first_mark(&one.name));
-        all
+    pub(crate) async fn grown_neighbours(
+        &mut self,
+        config: &ServiceConfig,
+    ) -> Result<Vec<Neighbour>, QueueError> {
+        let now = self.unnamed_neighbours(config).await?.found;
+        Ok(grown(&self.neighbours, now))
     }
 
     /// Those that it knew at the start.
@@ -195,6 +214,16 @@ impl Groups {
     }
 }
 
+/// The neighbours whose marks have changed, and those that no longer show theirs.
+fn grown(before: &[Neighbour], mut now: Vec<Neighbour>) -> Vec<Neighbour> {
+    let is_gone = |old: &&Neighbour| now.iter().all(|one| one.name != old.name);
+    let gone = Vec::from_iter(before.iter().filter(is_gone).cloned());
+    let first_mark = |name: &str| before.iter().find(|one| one.name == name).map_or(0, |one| one.mark);
+    now.retain(|one| one.mark != first_mark(&one.name));
+    now.extend(gone);
+    now
+}
+
 /// Whether a queue is one of the stages, or that of the dead letters or of the results.
 fn has_user_named(config: &ServiceConfig, name: &str) -> bool {
     let stages = config.stages().map(|stage| stage.name.as_str());
@@ -207,5 +236,23 @@ fn is_ruled_out(config: &ServiceConfig, detour: Detour) -> bool {
     match detour {
         Detour::Retries => config.then == [Then::Nothing],
         Detour::DeadLetters => config.dead_letters.is_some() && config.dead_letters().is_none(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_neighbour_that_we_see_no_longer_may_have_grown() {
+        let one = |name: &str, mark| Neighbour {
+            name: name.to_owned(),
+            detour: Detour::Retries,
+            mark,
+            group: None,
+        };
+        let before = [one("still", 3), one("longer", 3), one("gone", 3)];
+        let now = vec![one("still", 3), one("longer", 4), one("new", 1), one("empty", 0)];
+        assert_eq!(grown(&before, now), [one("longer", 4), one("new", 1), one("gone", 3)]);
     }
 }

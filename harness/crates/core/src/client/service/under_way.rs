@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use queuebench_queue::Outcome;
@@ -207,10 +208,15 @@ impl UnderWay {
         unexplained_tail(missing.collect(), last.map_or(0, |last| last + 1))
     }
 
+    /// The time since a message was last due, passed by the group, or given its result.
+    pub(crate) fn quiet_time(&self, now: Nanos) -> Duration {
+        Duration::from_nanos(now.saturating_sub(self.last_change.load(Relaxed)))
+    }
+
     /// What the trial still waits for. A result is missing once the group has passed all messages, no further
-    /// stage has any, and nothing has happened for `timeout_ns`.
-    pub(crate) fn may_still_come(&self, now: Nanos, timeout_ns: Nanos) -> u64 {
-        let is_quiet = now.saturating_sub(self.last_change.load(Relaxed)) >= timeout_ns;
+    /// stage has any, and nothing has happened for `timeout`.
+    pub(crate) fn may_still_come(&self, now: Nanos, timeout: Duration) -> u64 {
+        let is_quiet = self.quiet_time(now) >= timeout;
         let results = match &self.awaited {
             Some(awaited) if !is_quiet => awaited.lock().len() as u64,
             _ => 0,

@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::Records;
 use super::reading::read_all;
-use crate::client::service::{Sender, Service, unread_stage};
+use crate::client::service::{Sender, Service};
 
-/// Reads the stage at `index` until `stop`, and counts its messages by sender: us, others or unknown. Adds a gap if one
-/// of ours arrives there after it was counted as done, unless results decide what is done.
+/// Reads the stage at `index` until `stop`, and counts its messages by sender: us, others or unknown. Adds a gap if some
+/// may have been missed. Without results, a message that arrives there after it counted as done is a gap too.
 pub(super) async fn read_stage(
     service: &Service,
     index: usize,
@@ -23,12 +23,13 @@ pub(super) async fn read_stage(
     records: &RefCell<Records>,
     stop: &CancellationToken,
 ) {
-    let Service { config, under_way, notices, .. } = service;
+    let Service { config, under_way, .. } = service;
     let name = config.stages().nth(index).map_or("", |stage| &stage.name);
     let senders = service.senders();
     let mut figures = Arrivals::named(name);
     let mut is_any_late = false;
-    read_all(&mut *source, stop, |arrival| {
+    let mut unseen = None;
+    let gap = read_all(&mut *source, stop, |arrival| {
         let mut places = arrival.places.into_iter();
         for message in arrival.messages {
             let sender = senders.sender_of(&message, under_way.numbers_end());
@@ -49,18 +50,23 @@ pub(super) async fn read_stage(
             }
         }
         if let Some(error) = arrival.error
-            && !figures.is_unread
+            && unseen.is_none()
         {
-            figures.is_unread = true;
+            unseen = Some(error.to_string());
             if let Some(mut passing) = under_way.passing() {
                 // Messages may have reached this stage unseen.
                 passing.way.lose_trace(index);
             }
-            notices.warn(unread_stage(name, error));
         }
         ControlFlow::Continue(())
     })
     .await;
+    if let Some(reason) = unseen.or(gap.map(|gap| gap.cause)) {
+        figures.is_unread = true;
+        let cause = format!("queuebench may have missed messages in the stage `{name}`: {reason}");
+        // A message without a result may wait in the part that we did not read.
+        records.borrow_mut().seen.gaps.push(Gap { cause, explains_missing: config.results.is_some() });
+    }
     records.borrow_mut().seen.figures.stages[index] = figures;
     if is_any_late && config.results.is_none() {
         let cause = format!(
@@ -72,7 +78,7 @@ pub(super) async fn read_stage(
 }
 
 /// Reads the dead-letter queue until `stop`, and marks our messages in it as failed. Adds a gap if dead letters may
-/// have been missed or cannot be identified, unless results decide what is done.
+/// have been missed. Without results, those that cannot be identified are a gap too.
 pub(super) async fn read_dead_letters(
     service: &Service,
     mut source: Box<dyn Results>,
@@ -114,10 +120,12 @@ pub(super) async fn read_dead_letters(
     let unread = source.unread();
     figures.unidentified += unread;
 
-    let unseen = unseen.or(gap.filter(|gap| gap.explains_missing).map(|gap| gap.cause));
+    let unseen = unseen.or(gap.map(|gap| gap.cause));
     let doubt = match (figures.unidentified, unseen) {
         (_, Some(reason)) => Some(format!("queuebench may have missed dead letters in `{name}`: {reason}")),
         (0, None) => None,
+        // Results show by themselves which messages are done.
+        (_, None) if config.results.is_some() => None,
         (_, None) if unread > 0 => Some(format!(
             "the queue `{name}` got {unread} dead letters, and queuebench cannot read whose they are; give --dead-letters its \
              exchange, or give --results"
@@ -129,10 +137,7 @@ pub(super) async fn read_dead_letters(
     };
     let mut records = records.borrow_mut();
     figures.ours = records.failed.len() as u64;
-    // Results show by themselves which messages are done.
-    if let Some(cause) = doubt
-        && config.results.is_none()
-    {
+    if let Some(cause) = doubt {
         records.seen.gaps.push(Gap { cause, explains_missing: false });
     }
     records.seen.figures.dead_letters = Some(figures);

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::reading::FINISH_LIMIT;
 use super::{Records, Seen};
-use crate::client::service::{Groups, Poll, Service, UnderWay};
+use crate::client::service::{Groups, Poll, Service, UnderWay, unsearched};
 use crate::clock::{self, Nanos};
 use crate::description::service::ServiceConfig;
 
@@ -78,9 +78,7 @@ pub(super) async fn watch(
     };
     stop.run_until_cancelled::<_>(polling).await.unwrap_or(());
     let ended = clock::now();
-    let grown = tokio::time::timeout(FINISH_LIMIT, groups.grown_neighbours(&service.config)).await;
-    // If the broker does not tell in time which neighbours got messages, all known ones may have.
-    let grown = grown.unwrap_or_else(|_| groups.into_neighbours());
+    let (grown, gap_of_search) = search_neighbours(groups, &service.config).await;
     let seen = &mut records.borrow_mut().seen;
     let is_unseen = unseen.is_some();
     // A failed last poll matters only if some of our messages were still open.
@@ -88,10 +86,25 @@ pub(super) async fn watch(
         seen.gaps.extend(unseen);
     }
     watcher.finish(seen, &grown, ended);
+    seen.gaps.extend(gap_of_search);
     // If the last poll failed, the partitions may have moved unseen, so none is reported as standing still.
     if is_unseen && let Some(group) = &mut seen.figures.group {
         group.still_partitions.clear();
     }
+}
+
+/// Returns the neighbours that got messages. If the broker does not tell, all known ones may have. That is also a gap,
+/// unless results or the user's own names show where the messages went.
+async fn search_neighbours(mut groups: Groups, config: &ServiceConfig) -> (Vec<Neighbour>, Option<Gap>) {
+    let reason = match tokio::time::timeout(FINISH_LIMIT, groups.grown_neighbours(config)).await {
+        Ok(Ok(grown)) => return (grown, None),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the broker did not answer at the end".to_owned(),
+    };
+    let is_needed = config.results.is_none() && !config.names_its_detours();
+    let gap =
+        if is_needed { Some(Gap { cause: unsearched(&reason), explains_missing: false }) } else { None };
+    (groups.into_neighbours(), gap)
 }
 
 /// Describes a neighbour that the trial did not watch, with the command-line flag that would make it watch that queue.

@@ -98,6 +98,8 @@ impl Seen {
             let is_answered = self.figures.results.is_some() && trial.delivery.lost == 0;
             let results = if is_answered { "all results came, but " } else { "" };
             Some(format!("{results}its group had not passed {not_passed} of {all} {when}{advice}"))
+        } else if self.figures.dead_letters.is_some() && trial.doubt.is_some() {
+            Some(format!("it was done only {when}, too late to wait for its dead letters{advice}"))
         } else {
             None
         }

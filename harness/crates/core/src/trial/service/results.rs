@@ -86,10 +86,11 @@ pub(super) async fn read(
     })
     .await;
     let mut records = records.borrow_mut();
-    if let Some(complaint) = reader.complaint() {
+    let gaps = Vec::from_iter(unseen.into_iter().chain(gap));
+    if let Some(complaint) = reader.complaint(gaps.iter().find(|gap| gap.explains_missing)) {
         service.notices.fail(complaint);
     }
-    records.seen.gaps.extend(unseen.into_iter().chain(gap));
+    records.seen.gaps.extend(gaps);
     records.seen.samples = reader.samples(&service.example());
     reader.finish(results.copies(), &mut records);
 }
@@ -269,13 +270,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns an error message with advice, if results came and none matched. Returns `None` if one matched, none
-    /// came, or the service has not reached our messages yet.
-    fn complaint(&self) -> Option<String> {
+    /// came, or the service has not reached our messages yet. `gap` may have hidden those that match.
+    fn complaint(&self, gap: Option<&Gap>) -> Option<String> {
         let Unmatched { result, misplaced } = self.unmatched.as_ref()?;
         let advice = match misplaced {
             Some((found, _)) => format!("One has it in `{found}`, so give `--match {found}`"),
             // The results of others prove nothing while our messages wait behind theirs.
             None if self.reached_ours_at().is_none() => return None,
+            None if let Some(gap) = gap => format!("The service need not be at fault: {}", gap.cause),
             None => format!(
                 "The service must copy the {{{{id}}}} or {{{{uuid}}}} into its result. If it needs more than {} for the \
                  first, raise `--timeout`. The last one has none, and has these places: {}",

@@ -19,7 +19,7 @@ use serde_json::json;
 
 use crate::client::null::Null;
 use crate::client::service::{Ids, Sent, UnderWay, Way};
-use crate::clock::{self, Nanos};
+use crate::clock::Nanos;
 use crate::description::service::ServiceConfig;
 use crate::ledger::{ConsumerLedger, Ledger, ProducerLedger};
 use crate::recorder::{AckRecorder, ReceiveRecorder, SendRecorder, WindowClock, Windows};
@@ -98,7 +98,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let mut results = case.results(messages).into_iter().peekable();
     let end_s = f64::from(*length_s);
     let mut now = 0.0;
-    let is_awaited = |now| under_way.may_still_come(nanos(now), clock::nanos(config.timeout.0)) > 0;
+    let is_awaited = |now| under_way.may_still_come(nanos(now), config.timeout.0) > 0;
     while now < end_s || now < end_s + DRAIN_S && is_awaited(now) {
         now += POLL_S;
         while let Some((sequence, message)) = unsent.next_if(|(_, message)| message.due <= now) {

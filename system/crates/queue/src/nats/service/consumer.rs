@@ -6,15 +6,15 @@ use futures_util::future::BoxFuture;
 use queuebench_nats_admin as admin;
 
 use super::given_up::GivenUp;
-use super::link::Link;
+use super::link::{Link, STREAMS_MAX};
 use super::streams::overlap;
 use crate::QueueError;
 use crate::nats::NatsConfig;
 use crate::nats::config::is_name;
 use crate::nats::connect::failed;
 use crate::service::{
-    Destination, Gap, Group, GroupState, Neighbour, OtherPartition, PartitionState, Published, Role, Sight,
-    did_you_mean, usual_detours,
+    Destination, Gap, Group, GroupState, Neighbour, Neighbours, OtherPartition, PartitionState, Published,
+    Role, Sight, did_you_mean, usual_detours,
 };
 
 /// A mirror of a mirror is usual across a leaf node. The bound stops a circle.
@@ -103,7 +103,8 @@ impl Consumer {
             first_totals: totals(&info),
             first_deliveries: info.delivered.consumer_sequence,
             origin,
-            published: to.published.clone(),
+            // What became of our own publications says nothing of a stage's stream.
+            published: if to.role == Role::Stage { Published::default() } else { to.published.clone() },
         })
     }
 
@@ -258,10 +259,15 @@ impl Group for Consumer {
         })
     }
 
-    fn neighbours(&mut self) -> BoxFuture<'_, Result<Vec<Neighbour>, QueueError>> {
+    fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
         Box::pin(async move {
-            let streams = self.link.all_streams().await?.unwrap_or_default();
-            let mut all = Vec::new();
+            let mut all = Neighbours::default();
+            let Some(streams) = self.link.all_streams().await? else {
+                all.blind_spot = Some(format!(
+                    "it may not ask `$JS.API.STREAM.LIST`, or the account has over {STREAMS_MAX} streams"
+                ));
+                return Ok(all);
+            };
             for (name, detour) in usual_detours(&self.subject) {
                 let Some(stream) = streams.iter().find(|stream| stream.config.stores(&name)) else {
                     continue;
@@ -271,7 +277,13 @@ impl Group for Consumer {
                     [only] if *only == name => Some(stream.state.last_seq),
                     _ => self.link.count(&stream.config.name, &name).await?,
                 };
-                all.extend(mark.map(|mark| Neighbour { name, detour, mark: mark.into(), group: None }));
+                match mark {
+                    Some(mark) => all.found.push(Neighbour { name, detour, mark: mark.into(), group: None }),
+                    None => {
+                        all.blind_spot =
+                            Some(format!("it may not ask `$JS.API.STREAM.INFO.{}`", stream.config.name));
+                    }
+                }
             }
             Ok(all)
         })

@@ -70,7 +70,7 @@ impl GivenUp {
     }
 
     pub(super) fn gap(&mut self, info: &Info) -> Option<Gap> {
-        if let Some((_, advisories)) = &mut self.advisories {
+        if let Some((link, advisories)) = &mut self.advisories {
             let waiting = std::iter::from_fn(|| unconstrained(advisories.next()).now_or_never().flatten());
             for message in waiting.take(2 * ADVISORIES_MAX) {
                 if let Ok(advisory) = serde_json::from_slice::<Advisory>(&message.payload)
@@ -78,6 +78,14 @@ impl GivenUp {
                 {
                     self.gap.get_or_insert_with(|| advisory.gap());
                 }
+            }
+            // The server sends each advisory only once.
+            if let Some(trouble) = link.take_trouble()
+                && !trouble.is_refusal()
+            {
+                let cause =
+                    format!("queuebench may have missed that its consumer gave up on messages: {trouble}");
+                self.gap.get_or_insert(Gap { cause, explains_missing: true });
             }
         } else if info.config.max_deliver > 0
             && info.num_redelivered > info.num_ack_pending + self.first_redelivered

@@ -19,7 +19,7 @@ use crate::nats::connect::{connect, failed};
 use crate::{ClientKind, QueueError, with_causes};
 
 /// An account with more streams counts as one that does not list them.
-const STREAMS_MAX: usize = 4_096;
+pub(super) const STREAMS_MAX: usize = 4_096;
 const NAMES: &str = "STREAM.NAMES";
 
 /// It has the last thing that went wrong on it. The server answers a forbidden request only in that way.
@@ -106,6 +106,12 @@ impl Link {
             Ok(()) = self.trouble.changed() => Err(Trouble(self.trouble.borrow_and_update().clone())),
             result = future => Ok(result),
         }
+    }
+
+    /// What has gone wrong since the last call or request, if anything.
+    pub(super) fn take_trouble(&mut self) -> Option<Trouble> {
+        let last = self.trouble.borrow_and_update();
+        if last.has_changed() { Some(Trouble(last.clone())) } else { None }
     }
 
     /// Returns when the server has handled all that was sent. Nobody listens to the request, so the server answers it.

@@ -10,14 +10,15 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use super::SENDER_MARK;
-use super::link::Link;
+use super::link::{Link, Trouble};
 use super::stored::Tally;
 use super::streams::{Republished, overlap, republished};
+use super::unheard::Unheard;
 use crate::QueueError;
 use crate::message::Message;
 use crate::nats::connect::failed;
 use crate::nats::{BACKEND, NatsConfig};
-use crate::service::{Destination, Gap, Published, Results};
+use crate::service::{Destination, Gap, Published, Results, Role};
 
 /// The library drops results while so many are not taken.
 const RESULTS_MAX: usize = 65_536;
@@ -41,6 +42,9 @@ pub(super) struct Tail {
     taken: Vec<(String, u64)>,
     /// One for each stream of results, if we may ask about them.
     tallies: Vec<Tally>,
+    unheard: Vec<Unheard>,
+    /// All messages of the subscription.
+    heard: u64,
     published: Published,
 }
 
@@ -54,10 +58,16 @@ impl Tail {
             link.all_streams().await.ok().flatten().map(|streams| republished(&streams, &input.name));
         // The counts come before the subscription, so that they miss nothing that we hear.
         let streams = link.streams_that_store(subject).await?.unwrap_or_default();
-        let tallies = streams.into_iter().map(|stream| Tally::new(stream, subject)).collect();
         let subscribed = link.subscribe(subject).await;
         let subscriber =
             subscribed.map_err(|trouble| failed(format!("subscribing to `{subject}`: {trouble}")))?;
+        let mut unheard = Vec::new();
+        for stream in &streams {
+            unheard.extend(Unheard::begin(&mut link, stream, subject).await?);
+        }
+        // A dead letter shows a failure whether its stream takes it or not.
+        let must_store = if from.role == Role::DeadLetters { Vec::new() } else { streams };
+        let tallies = must_store.into_iter().map(|stream| Tally::new(stream, subject)).collect();
         Ok(Self {
             link,
             subscriber,
@@ -66,11 +76,14 @@ impl Tail {
             copies: 0,
             taken: Vec::new(),
             tallies,
+            unheard,
+            heard: 0,
             published: input.published,
         })
     }
 
     fn take(&mut self, message: async_nats::Message, into: &mut Vec<Message>) {
+        self.heard += 1;
         for tally in &mut self.tallies {
             tally.hear(&message);
         }
@@ -126,6 +139,18 @@ impl Tail {
         Some(Gap { cause, explains_missing: false })
     }
 
+    /// Notes how many messages the streams have stored, and returns when all of those should have reached us.
+    async fn flush(&mut self) -> Result<(), Trouble> {
+        // A trouble that is waiting belongs to the subscription, and not to one of these questions.
+        if let Some(trouble) = self.link.take_trouble() {
+            return Err(trouble);
+        }
+        for stream in &mut self.unheard {
+            stream.end(&mut self.link).await;
+        }
+        self.link.await_server().await
+    }
+
     async fn compare_with_streams(&mut self) -> Result<Option<Gap>, QueueError> {
         let until = Instant::now() + STORE_WAIT;
         for tally in self.tallies.iter().filter(|tally| tally.has_heard()) {
@@ -162,7 +187,7 @@ impl Results for Tail {
     fn finish<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Option<Gap>> {
         Box::pin(async move {
             let until = Instant::now() + FINISH_WAIT;
-            let flushed = tokio::time::timeout_at(until, self.link.await_server()).await;
+            let flushed = tokio::time::timeout_at(until, self.flush()).await;
             self.take_waiting(RESULTS_MAX, into);
             // Further results would only fill the subscription.
             drop(self.subscriber.unsubscribe().now_or_never());
@@ -178,7 +203,9 @@ impl Results for Tail {
                 return Some(Gap { cause, explains_missing: true });
             }
             let reason = match tokio::time::timeout_at(until, self.compare_with_streams()).await {
-                Ok(Ok(gap)) => return gap,
+                Ok(Ok(gap)) => {
+                    return gap.or_else(|| self.unheard.iter().find_map(|stream| stream.gap(self.heard)));
+                }
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "the server did not answer".to_owned(),
             };

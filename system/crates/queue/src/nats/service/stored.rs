@@ -9,8 +9,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use async_nats::Message;
 use async_nats::header::NATS_MESSAGE_ID;
 
-use super::streams::{Settings, Stream};
-use crate::service::{Gap, matches};
+use super::streams::Stream;
+use crate::service::Gap;
 
 /// The ids of so many results are kept, and then of as many again. A repeat comes soon after its first.
 const IDS_MAX: usize = 500_000;
@@ -44,13 +44,8 @@ struct Versions {
 impl Tally {
     /// `results` is the pattern that we listen to.
     pub(super) fn new(first: Stream, results: &str) -> Self {
-        let Settings { subjects, sources, .. } = &first.config;
-        // To `matches`, a `>` is one word.
-        let is_heard = |subject: &String| {
-            matches(results, subject) && (results.ends_with('>') || !subject.ends_with('>'))
-        };
         Self {
-            has_only_results: sources.is_empty() && subjects.iter().all(is_heard),
+            has_only_results: first.config.stores_only(results),
             first,
             heard: 0,
             longest_bytes: 0,

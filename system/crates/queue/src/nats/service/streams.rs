@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
+use crate::service::matches;
+
 /// Streams that source each other could rename a subject without end.
 const STEPS_MAX: usize = 1_024;
 
@@ -163,6 +165,15 @@ impl Source {
 impl Settings {
     pub(super) fn stores(&self, subject: &str) -> bool {
         self.subjects.iter().any(|pattern| overlap(pattern, subject))
+    }
+
+    /// Whether all its messages are published to subjects of this pattern.
+    pub(super) fn stores_only(&self, pattern: &str) -> bool {
+        // To `matches`, a `>` is one word.
+        let is_covered = |subject: &String| {
+            matches(pattern, subject) && (pattern.ends_with('>') || !subject.ends_with('>'))
+        };
+        self.sources.is_empty() && self.subjects.iter().all(is_covered)
     }
 
     /// The subject under which it stores a message.

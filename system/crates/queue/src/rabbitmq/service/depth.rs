@@ -56,8 +56,9 @@ impl Depth {
         })
     }
 
-    pub(super) fn may_drop(&self) -> bool {
-        self.limits.queue.may_drop()
+    /// What the server has shown of the queue.
+    pub(super) fn queue(&self) -> topology::Queue {
+        self.limits.queue
     }
 
     pub(super) async fn close(self) {
@@ -94,6 +95,11 @@ impl Group for Depth {
             let first = *self.first_depth.get_or_insert(depth);
             let stage =
                 (self.role == Role::Stage).then(|| OtherPartition::of_stage(name, first, first, depth));
+            // In a stage that nobody reads, a TTL is the delay before a retry.
+            let is_delay = self.role == Role::Stage && counts.consumers == 0;
+            if is_delay {
+                self.limits.excuse_wait(Instant::now());
+            }
             Ok(GroupState {
                 other_partitions: Vec::from_iter(stage),
                 members: Some(counts.consumers.into()),
@@ -145,6 +151,11 @@ struct Limits {
 impl Limits {
     fn new(name: &str, queue: topology::Queue) -> Self {
         Self { name: name.to_owned(), queue, ready_before: 0, published_before: 0, empty_at: Instant::now() }
+    }
+
+    /// Lets the time until `now` not count against the TTL.
+    fn excuse_wait(&mut self, now: Instant) {
+        self.empty_at = now;
     }
 
     fn check(&mut self, ready: u64, published: Totals, now: Instant) -> Option<Gap> {

@@ -272,7 +272,7 @@ async fn watch_drops(config: &RabbitmqConfig, input: &Destination) -> Option<Abo
         return None;
     }
     let mut depth = Depth::open(config, &input.name, input).await.ok()?;
-    if !depth.may_drop() {
+    if !depth.queue().may_drop() {
         depth.close().await;
         return None;
     }

@@ -96,6 +96,8 @@ pub(super) struct Queue {
     /// Those at which it refuses new ones.
     pub(super) refusing_length: Option<u64>,
     pub(super) refusing_bytes: Option<u64>,
+    /// Whether the server has shown the limits of its policy too. Otherwise it may have any.
+    pub(super) shows_policy: bool,
 }
 
 impl Queue {
@@ -235,7 +237,10 @@ pub(super) async fn queue(
             found = shown(config, "queues", name, "").await.unwrap_or(found);
         }
         let kind = found["type"].as_str().unwrap_or_default();
-        return Ok(Queue::from_arguments(kind, &found["arguments"], &found[POLICY]));
+        return Ok(Queue {
+            shows_policy: true,
+            ..Queue::from_arguments(kind, &found["arguments"], &found[POLICY])
+        });
     }
     if other_product(&connection.properties).is_some() {
         return Ok(Queue::default());

@@ -10,11 +10,12 @@ use super::super::entry::EntryId;
 use super::super::failed;
 use super::super::resp::Malformed;
 use super::extent::Extent;
+use super::neighbours;
 use super::removal::{Look, Removals};
 use crate::QueueError;
 use crate::service::{
-    Destination, Gap, Group, GroupState, Neighbour, OtherPartition, PartitionState, Role, Sight,
-    did_you_mean, usual_detours,
+    Destination, Gap, Group, GroupState, Neighbours, OtherPartition, PartitionState, Role, Sight,
+    did_you_mean,
 };
 
 /// One look lists at most so many pending entries. Later ones count as not passed.
@@ -150,26 +151,10 @@ impl Group for ConsumerGroup {
         })
     }
 
-    /// To list the keys would take long on a large server. So this asks for the usual names, until it lacks the right, or one
-    /// is on another node of a cluster.
-    fn neighbours(&mut self) -> BoxFuture<'_, Result<Vec<Neighbour>, QueueError>> {
+    fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
         Box::pin(async move {
-            let mut all = Vec::new();
-            for (name, detour) in usual_detours(&self.stream) {
-                match self.control.request(&[b"XINFO", b"STREAM", name.as_bytes()]).await {
-                    Ok(mut reply) => {
-                        let mark = Extent::read(&mut reply)
-                            .map_err(|error| failed(&error.to_string()))?
-                            .last
-                            .offset();
-                        all.push(Neighbour { name, detour, mark, group: None });
-                    }
-                    Err(ConnectionError::Refused(reason)) if !reason.starts_with("NOPERM") => {}
-                    Err(ConnectionError::Refused(_) | ConnectionError::NotReady(_)) => break,
-                    Err(error) => return Err(failed(&error.to_string())),
-                }
-            }
-            Ok(all)
+            let found = neighbours::find(&self.control).await;
+            found.map_err(|error| failed(&format!("asking for other streams: {error}")))
         })
     }
 

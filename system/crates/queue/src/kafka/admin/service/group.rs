@@ -20,7 +20,7 @@ use crate::kafka::admin::{Admin, failed};
 use crate::kafka::native::TopicPartition;
 use crate::kafka::{KafkaConfig, blocking};
 use crate::service::{
-    self, Gap, Group, GroupState, Neighbour, OtherPartition, PartitionState, Relation, Sight, did_you_mean,
+    self, Gap, Group, GroupState, Neighbours, OtherPartition, PartitionState, Relation, Sight, did_you_mean,
 };
 
 pub(super) struct ConsumerGroup(Arc<Mutex<Watch>>);
@@ -123,7 +123,7 @@ impl Group for ConsumerGroup {
         Box::pin(async move { blocking::run("group", move || watch.lock().look()).await? })
     }
 
-    fn neighbours(&mut self) -> BoxFuture<'_, Result<Vec<Neighbour>, QueueError>> {
+    fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
         let watch = Arc::clone(&self.0);
         let find = move || {
             let watch = watch.lock();

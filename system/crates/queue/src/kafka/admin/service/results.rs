@@ -1,7 +1,11 @@
 //! Reads the topic of a service's results from its present end, and new partitions from their start.
 //!
 //! One thread fetches. Another asks for partitions and ends, so that its requests delay no result.
+//!
+//! We read only what is committed, so an open transaction hides all that follows it, whoever wrote that. The topic is read to
+//! its end only when we have passed the last offset of each log.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -37,6 +41,7 @@ pub(super) struct Tail {
     /// `None` unless they are wanted.
     places: Option<Vec<Place>>,
     finish: std::sync::mpsc::Sender<()>,
+    has_open_transaction: Arc<AtomicBool>,
 }
 
 struct Reader {
@@ -44,6 +49,8 @@ struct Reader {
     client: Arc<BaseConsumer<Probe>>,
     /// Where the partitions that have grown ended when `finish` was called.
     ends: OnceLock<Offsets>,
+    /// Whether a transaction before one of those ends was open then.
+    has_open_transaction: Arc<AtomicBool>,
 }
 
 impl Tail {
@@ -54,7 +61,13 @@ impl Tail {
         let client = read_from(&admin.config, &starts)
             .map_err(|error| failed(&format!("reading the topic `{topic}`"), &error))?;
         let starts = offsets_in(&starts);
-        let reader = Arc::new(Reader { admin, client, ends: OnceLock::new() });
+        let has_open_transaction = Arc::default();
+        let reader = Arc::new(Reader {
+            admin,
+            client,
+            ends: OnceLock::new(),
+            has_open_transaction: Arc::clone(&has_open_transaction),
+        });
         let follower = Arc::clone(&reader);
         let (sender, results) = mpsc::channel(RESULTS_MAX);
         let (finish, finished) = std::sync::mpsc::channel();
@@ -62,7 +75,13 @@ impl Tail {
             .map_err(crate::kafka::failed)?;
         blocking::spawn("partitions", Box::new(move || follower.follow(starts, &finished)))
             .map_err(crate::kafka::failed)?;
-        Ok(Self { topic, results, places: (role == Role::Stage).then(Vec::new), finish })
+        Ok(Self {
+            topic,
+            results,
+            places: (role == Role::Stage).then(Vec::new),
+            finish,
+            has_open_transaction,
+        })
     }
 
     fn take(&mut self, (result, place): (Message, Place), into: &mut Vec<Message>) {
@@ -98,6 +117,9 @@ impl Results for Tail {
             let reason = match tokio::time::timeout(FINISH_WAIT, rest).await {
                 Ok(Ok(())) => return None,
                 Ok(Err(error)) => format!(": {error}"),
+                Err(_) if self.has_open_transaction.load(Relaxed) => {
+                    ", since a producer's open transaction hides all that follows it".to_owned()
+                }
                 Err(_) => format!(" within {FINISH_WAIT:?}"),
             };
             let cause = format!("queuebench could not read the topic `{}` to its end{reason}", self.topic);
@@ -116,6 +138,13 @@ fn read_from(config: &KafkaConfig, starts: &TopicPartitionList) -> KafkaResult<A
     // A partition that has answered a fetch can be read. Nothing of ours is among these first results.
     let until = Instant::now() + config.connect_timeout();
     let mut silent: Vec<i32> = starts.elements().iter().map(TopicPartitionListElem::partition).collect();
+    // One whose start lies behind an open transaction is silent until that ends.
+    let starts = offsets_in(starts);
+    for (partition, stable_end) in ask_offsets(&client, starts.keys(), Offset::End).unwrap_or_default() {
+        if starts.get(&partition) > Some(&stable_end) {
+            silent.retain(|number| *number != partition.1);
+        }
+    }
     while !silent.is_empty() && Instant::now() < until {
         let heard = match client.poll(POLL) {
             Some(Ok(result)) => native::convert_borrowed(&result).partition,
@@ -186,11 +215,17 @@ impl Reader {
             }
             if self.add_new_partitions(&mut starts).is_ok()
                 && is_finishing
-                && let Ok(mut ends) = ask_offsets(&self.client, starts.keys(), Offset::End)
+                && let Ok(mut ends) = ask_offsets(&self.admin.probe, starts.keys(), Offset::End)
             {
                 // A partition has a position only when something was read from it.
                 ends.retain(|partition, end| starts.get(partition) < Some(end));
-                self.ends.get_or_init(|| ends);
+                let ends = self.ends.get_or_init(|| ends);
+                // For the fetching client, a log ends at its first open transaction.
+                if let Ok(stable_ends) = ask_offsets(&self.client, ends.keys(), Offset::End) {
+                    let is_open =
+                        stable_ends.iter().any(|(partition, stable)| Some(stable) < ends.get(partition));
+                    self.has_open_transaction.store(is_open, Relaxed);
+                }
                 return;
             }
             self.admin.serve_events();
