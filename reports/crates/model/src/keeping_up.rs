@@ -181,6 +181,10 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         shortfall,
         is_only_at_peak: growth == Growth::AtPeak && is_about_speed,
         delivered_per_s: match &evidence.timeline.deliveries {
+            Some(track) if growth == Growth::Lasting && hides_backlog(track, last) => {
+                let done: u64 = track.slices.iter().map(|waits| waits.done).sum();
+                done as f64 / track.copies as f64 / evidence.timeline.length_s()
+            }
             Some(track) => phase.received_per_s / track.copies as f64,
             None => phase.achieved_per_s,
         },
@@ -196,6 +200,14 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         }),
     };
     Some(if is_read && is_about_speed { all.with_outliers(phase) } else { all })
+}
+
+/// A rate counts what is done up to the shortest wait after the phase, as if that were the way of a message. After a stall it
+/// is no such thing, and the rate would include the backlog that the phase left.
+fn hides_backlog(deliveries: &Track, flow: &Flow) -> bool {
+    let gained = flow.gained();
+    let done = deliveries.done as f64 / deliveries.copies as f64;
+    gained > flow::FEW_MESSAGES && done > flow.due(&flow.whole()) - gained / 2.0
 }
 
 /// The peak of the backlog that the next phase inherits, as in a stall across the phase's end. `None` if that phase fell

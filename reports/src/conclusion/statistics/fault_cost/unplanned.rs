@@ -11,8 +11,8 @@ use super::{
     seconds,
 };
 
-/// The subject must have served at so many different moments before a gap. A slow start is no outage, and neither is the
-/// wait for a second commit.
+/// The subject must have served at so many different moments before a gap. The slow start of our own clients is no outage,
+/// and neither is the wait for a second commit. A service runs before the load does, so its results may also follow the gap.
 const SERVINGS_MIN: usize = 5;
 /// Two moments differ if they are so far apart.
 const SERVINGS_APART_S: f64 = 0.008;
@@ -47,8 +47,7 @@ pub fn find_outages(trial: &mut Trial) {
     // A service reads on while we do not see it.
     let pauses_of_consumers = times.unread.iter().filter(|_| trial.service.is_none());
     let resumes_s = Vec::from_iter(pauses_of_consumers.map(|[_, to]| seconds(*to)));
-    let set_aside =
-        keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards, reported_lag(trial));
+    let set_aside = keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards, trial);
 
     let lasting = load.gaps.parts.iter().flat_map(|part| &part.gaps).filter(|gap| length(gap) >= LASTING_S);
     let mut suspects = joined(lasting.copied().collect(), 0.0);
@@ -138,8 +137,9 @@ fn keep_unexplained_gaps(
     own_pauses: &OwnPauses,
     resumes_s: &[f64],
     shards: usize,
-    reported_lag: Option<u64>,
+    trial: &Trial,
 ) -> SetAside {
+    let reported_lag = reported_lag(trial);
     for part in &mut load.gaps.parts {
         part.gaps.sort_by(|a, b| a[0].total_cmp(&b[0]));
     }
@@ -171,10 +171,14 @@ fn keep_unexplained_gaps(
             };
             let earlier = load.due_within([0.0, seen[0] - SERVINGS_APART_S]);
             let is_step = history.works_in_steps(earlier, seen) || history.goes_on_in_steps(earlier, seen);
+            let may_serve_later = side == Side::Delivering && trial.has_results();
+            let has_served = history.has_served(earlier, seen[0])
+                || may_serve_later
+                    && history.has_served(load.due_within([seen[1], f64::INFINITY]), f64::INFINITY);
             // Outages that follow each other look like steps after a while.
             if is_step && length(&seen) < COMPARABLE_SHARE * shortest_s {
                 set_aside.steps.push(seen);
-            } else if is_step || !history.has_served(earlier, seen) {
+            } else if is_step || !has_served {
                 set_aside.doubtful.push(seen);
             } else {
                 shortest_s = shortest_s.min(length(&seen));
@@ -232,10 +236,10 @@ impl History<'_> {
         Some(bin.first_s + self.delay_s(bin)?)
     }
 
-    fn has_served(&self, earlier: &[Bin<'_>], [start_s, _]: Period) -> bool {
+    fn has_served(&self, bins: &[Bin<'_>], until_s: f64) -> bool {
         let mut moments_s: Vec<f64> = Vec::new();
-        let servings_s = earlier.iter().rev().filter_map(|bin| self.served_at_s(bin));
-        for at_s in servings_s.filter(|at_s| *at_s <= start_s + SERVINGS_APART_S) {
+        let servings_s = bins.iter().rev().filter_map(|bin| self.served_at_s(bin));
+        for at_s in servings_s.filter(|at_s| *at_s <= until_s + SERVINGS_APART_S) {
             if moments_s.iter().all(|known_s| (known_s - at_s).abs() >= SERVINGS_APART_S) {
                 moments_s.push(at_s);
             }
@@ -261,7 +265,7 @@ impl History<'_> {
 
     /// An earlier load that is shorter than the gap cannot show such steps, so the later load decides.
     fn goes_on_in_steps(&self, earlier: &[Bin<'_>], gap: Period) -> bool {
-        let is_early = earlier.first().is_some_and(|first| gap[0] - first.first_s < length(&gap));
+        let is_early = earlier.first().is_none_or(|first| gap[0] - first.first_s < length(&gap));
         is_early && self.works_in_steps(self.load.due_within([gap[1], f64::INFINITY]), gap)
     }
 

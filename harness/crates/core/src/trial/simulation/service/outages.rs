@@ -64,6 +64,8 @@ fn short_stalls_add_up_against_a_limit_however_much_of_the_load_they_cover() {
     for (stalls_s, start) in [
         (Vec::new(), "✓"),
         (stalls(5.0, 2.0, 10.0), "✓"),
+        // It has served nothing before this one, but the service ran before the load did.
+        (vec![[0.0, 12.0]], "✗ unavailable < 10s:"),
         (stalls(5.0, 2.0, 5.0), "✗ unavailable < 10s:"),
         // After a few of these, the search takes them for the service's way of working.
         (stalls(3.0, 2.5, 2.7), "✗ unavailable < 10s is inconclusive"),
