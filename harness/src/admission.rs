@@ -259,16 +259,12 @@ impl Admission {
         }
     }
 
-    /// Notes the settings that have no effect on this server, and warns of those that the user has set.
+    /// Notes the settings that have no effect on this server, and refuses those that the user has set.
     fn note_unused_settings(&mut self, findings: &Findings, request: &SubjectRequest) {
         for &name in &findings.unused {
             self.unused.push(name.to_owned());
-            if request.overrides.contains_key(name) {
-                self.warn(
-                    WarningCode::ServerCaution,
-                    request,
-                    &format!("the setting `{name}` has no effect here"),
-                );
+            if request.overrides.contains_key(name) && self.refusal.is_none() {
+                self.refusal = Some(format!("the setting `{name}` has no effect here; take it out"));
             }
         }
     }

@@ -174,7 +174,7 @@ impl Merged {
             whole.trial.add_evidence(evidence);
         }
         whole.trial.take_latencies(&whole.subject, &self.histograms);
-        whole.trial.take_ranks(&whole.subject, &self.histograms, whole.groups.into());
+        whole.trial.take_ranks(&whole.subject, &self.histograms, whole.groups.into(), &[]);
         whole.started_ns = whole.started_ns.min(shard.result.started_ns);
         whole.partial |= shard.result.partial;
         if !whole.trial.series.windows.is_empty() {

@@ -178,7 +178,9 @@ async fn begin_journal(
         name: experiment.name.clone(),
         ..Run::default()
     };
-    Journal::begin(record, folder, short_id)
+    let mut journal = Journal::begin(record, folder, short_id)?;
+    journal.further_quantiles.clone_from(&experiment.further_quantiles);
+    Ok(journal)
 }
 
 /// Creates a testbed whose servers will be large enough for all `points`. No server starts yet.

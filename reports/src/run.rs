@@ -3,7 +3,10 @@
 //!
 //! `format` converts these types to and from the stored [`record`](crate::record).
 
-use queuebench_model::{CapacitySearch, Model, PacingFacts, Phase, Subject, Trial};
+use queuebench_model::{
+    CapacitySearch, Metric, Model, PacingFacts, Phase, Subject, Trial,
+    condition::{self, Target},
+};
 
 use crate::{
     record::{AskedGate, Calibration, Comparison, Environment, Verdicts},
@@ -75,6 +78,24 @@ impl Run {
     /// The trials of all subjects.
     pub fn trials(&self) -> impl Iterator<Item = &Trial> {
         self.subjects.iter().flat_map(|subject| &subject.trials)
+    }
+
+    /// The metrics that every run has, and then those that only the subject's limits name.
+    pub(crate) fn metrics(&self, subject: &Subject) -> Vec<Metric> {
+        let of_objective = subject.objective.iter().flat_map(|objective| &objective.conditions);
+        let of_search = self.capacity.iter().flat_map(|search| &search.slo);
+        let of_gates = self.asked.iter().map(|asked| &asked.gate);
+        let mut all = Vec::from_iter(Metric::all());
+        for text in of_objective.chain(of_search).chain(of_gates) {
+            let Ok(Target::Phase(_, named)) = condition::gate(text).map(|gate| gate.target) else { continue };
+            // Which of these it means depends on the kind of system.
+            for metric in [named.for_operations(), named.for_service()] {
+                if !all.contains(&metric) {
+                    all.push(metric);
+                }
+            }
+        }
+        all
     }
 
     /// The phases of all trials.

@@ -16,7 +16,7 @@ use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::{ServerOptions, from_this_machine};
-use crate::run::experiment::{Remarks, Usage, modest_load, programs, targets};
+use crate::run::experiment::{Usage, modest_load, programs, targets};
 use crate::shard::ShardSpec;
 use crate::ui::{say, warn};
 
@@ -64,7 +64,7 @@ impl Plan {
         self.place.fill(&mut place);
         let mut request =
             SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage::new)?;
-        place.apply(&mut profile, std::slice::from_mut(&mut request), Remarks(&say))?;
+        place.apply(&mut profile, std::slice::from_mut(&mut request))?;
         request.omit_needless_ids(&profile, &profile, &[]);
         if let Some(reason) = profile.consumer.as_ref().and_then(Consumer::needs_one_shard) {
             return Err(Usage::new(format!("a plan for shards does not go with {reason}")).into());

@@ -224,7 +224,7 @@ fn write_sweep(
 fn write_distributions(folder: &RunFolder, out: &Path) -> anyhow::Result<()> {
     // Subject names come from the user, so sanitize them against path traversal.
     let plain = |name: &str| name.replace(|c: char| !(c.is_alphanumeric() || "-_.".contains(c)), "-");
-    for (name, text) in export::hgrm_files(&folder.histograms()?) {
+    for (name, text) in export::hgrm_files(&folder.record()?, &folder.histograms()?) {
         let parts: Vec<String> = name.split('/').map(plain).map(|part| part.replace("..", "-")).collect();
         let path = out.join(format!("{}.hgrm", parts.join("/")));
         let written =
@@ -243,7 +243,7 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
     for warning in gates.gates.iter().filter_map(Gate::wrong_way) {
         say(&format!("warning: the gate {warning}"));
     }
-    let mut run = folder.record()?;
+    let mut run = folder.record_with_quantiles(&gates.further_quantiles())?;
     run.revise(|run| gates.ask(run)).map_err(|error| Usage::new(error.to_string()))?;
     let mut decoded = Run::decode(&run);
     let table = summarize(&mut decoded);

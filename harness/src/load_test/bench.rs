@@ -146,8 +146,11 @@ impl Load {
         let chosen: Vec<_> = benches.iter().map(|bench| bench.subject.clone()).collect();
         test = test.set("bench", move |request| caller(request).chosen = Some(chosen.clone()));
         if flags.measures() {
-            // An empty entry requires nothing, so a machine without Java still measures the others.
-            test = test.set("bench", |request| request.require.push(String::new()));
+            // A machine without Java still measures the others. An empty entry requires nothing.
+            test = test.set("bench", |request| {
+                caller(request).may_skip = true;
+                request.require.push(String::new());
+            });
             if flags.quick {
                 test = test.trials(3);
             }

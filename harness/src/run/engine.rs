@@ -217,8 +217,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         let mut benchmarks = Vec::new();
         for (index, Part { point, journal }) in parts.iter_mut().enumerate() {
             for request in &point.subjects {
-                if let Some(reason) = request.obstacle(&point.profile) {
-                    journal.skip(&request.name, Skip::Unable(reason), require, self.testbed.ui());
+                if let Some(reason) = point.obstacle(request) {
+                    journal.skip(&request.name, Skip::Unable(reason.to_owned()), require, self.testbed.ui());
                     continue;
                 }
                 benchmarks.push(Benchmark {

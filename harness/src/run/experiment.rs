@@ -18,7 +18,7 @@
 //! | `folder_profile` | Writes the profile that repeats a run. |
 //! | `draft` `compare` `pipeline` `capacity` `service` | Choose the subjects and the profile, for each kind of run. |
 //! | `resolved` `isolation` `programs` `forecast` `preview` `machines` | Describe the experiment, and say what it needs. |
-//! | `request` `repeat` `resolve` | Lead from the request to the experiment. |
+//! | `request` `skips` `repeat` `resolve` | Lead from the request to the experiment. |
 
 pub(crate) mod assignment;
 mod builder;
@@ -60,6 +60,7 @@ pub(crate) mod secrets;
 pub(crate) mod servers;
 pub(crate) mod service;
 mod set;
+mod skips;
 mod standard;
 mod sweep;
 pub(crate) mod systems;

@@ -386,7 +386,7 @@ fn messages_that_a_subject_does_not_take_are_refused_before_anything_starts() {
 
 #[test]
 #[ignore = "needs more than ten seconds"]
-fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name() {
+fn a_named_subject_that_cannot_be_started_is_5() {
     let dir = with_profile(QUICK);
     let compare_among = |backends: &str, require: &[&str]| {
         command(dir.path(), &["compare", "queues", "--backends", backends, "--profile", "quick.toml"])
@@ -409,9 +409,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
     let left_out = compare_among("memory", &["--require", "nats"]);
     assert_fails(&left_out, 2, "--require names nats");
     assert_fails(&left_out, 2, "--backends");
-    let skipped = compare(&[]);
-    assert_exit(&skipped, 0);
-    assert!(text(&skipped.stdout).contains("nats"), "the table names what was skipped");
+    assert_fails(&compare(&[]), 5, "nats is required");
     // The command that repeats the run works from a clone and in another shell, and contains no password.
     assert_eq!(
         record(dir.path())["command"],

@@ -171,8 +171,7 @@ impl<'r> Question<'r> {
         }
         let ranked = figures.len();
         for gate in concluded.gates().iter().map(|verdict| &verdict.result) {
-            figures
-                .extend(Metric::all().find(|it| it.key() == gate.metric).map(|it| (it, gate.phase.clone())));
+            figures.extend(gate.metric.parse::<Metric>().ok().map(|it| (it, gate.phase.clone())));
         }
         Self {
             run,

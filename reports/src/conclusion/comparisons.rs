@@ -56,7 +56,7 @@ pub(super) fn of_all(run: &Run, table: &VerdictTable) -> Vec<Comparison> {
                         verdict => verdict,
                     };
                     comparisons.push(Comparison {
-                        metric: metric.key().to_owned(),
+                        metric: metric.key().into_owned(),
                         phase: phase.clone(),
                         a: a.name.clone(),
                         b: b.name.clone(),

@@ -270,7 +270,7 @@ pub(crate) struct FaultEstimate {
 impl super::Subject {
     /// For how long it was unavailable in all measured phases; `None` if it was not.
     pub(crate) fn unavailable_s(&self) -> Option<f64> {
-        let phases = self.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+        let phases = self.summary.values().filter_map(|figures| figures.get(&*Metric::Unavailable.key()));
         let gaps_s = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
         is_outage(self.measured(), gaps_s).then_some(gaps_s)
     }

@@ -20,6 +20,7 @@ pub(super) mod grants;
 mod not_measured;
 mod observed;
 mod outages;
+mod over_time;
 mod reading;
 
 use grants::Grants;
@@ -81,7 +82,7 @@ impl<'r> Figures<'r> {
     /// The figure as a table has it, and `None` if the trial lacks it. A percentile that has failed is infinite.
     pub(super) fn value(&self, trial: &Trial, phase: &Phase, metric: Metric) -> Option<f64> {
         let reading = self.read(trial, phase, metric);
-        if metric.quantile().is_some() && reading.has_failed() { Some(f64::INFINITY) } else { reading.value }
+        if metric.is_latency() && reading.has_failed() { Some(f64::INFINITY) } else { reading.value }
     }
 
     /// How many messages of a trial's phase have no latency of this metric, because they failed.

@@ -151,7 +151,7 @@ impl Finder<'_> {
     fn upgrades(&self) -> Vec<Finding> {
         let finding = |result: UpgradeResult| Finding {
             stage: Some(Stage::Rounds),
-            metric: Some(Metric::Unavailable.key().to_owned()),
+            metric: Some(Metric::Unavailable.key().into_owned()),
             value: result.outages_s.iter().copied().reduce(|a, b| a + b).map(|seconds| seconds * 1e6),
             upgrade: Some(Box::new(result)),
             ..self.finding(FindingKind::Upgrade, None)
@@ -162,7 +162,7 @@ impl Finder<'_> {
     fn outage(&self, kind: FindingKind, seconds: f64) -> Finding {
         Finding {
             stage: Some(Stage::Rounds),
-            metric: Some(Metric::Unavailable.key().to_owned()),
+            metric: Some(Metric::Unavailable.key().into_owned()),
             value: Some(seconds * 1e6),
             ..self.finding(kind, None)
         }
@@ -405,7 +405,7 @@ fn leaders(run: &Run, table: &VerdictTable) -> Vec<Finding> {
         for subject in run.subjects.iter().filter(|subject| names.contains(&subject.name)) {
             all.push(Finding {
                 stage: Some(Stage::Rounds),
-                metric: Some(metric.key().to_owned()),
+                metric: Some(metric.key().into_owned()),
                 value: subject.median(phase, metric),
                 ..Finding::new(FindingKind::Lead, run, Some(subject))
             });

@@ -18,7 +18,7 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Metric, Subject,
+    Metric, Subject, Until,
     condition::{self, Condition, Limit, Operator, Target, matches_name, matches_pair},
 };
 
@@ -127,18 +127,8 @@ impl Gate {
 
     /// Whether it limits a percentile that rare stalls of the subject decide.
     pub fn is_about_tail(&self) -> bool {
-        matches!(
-            self.target,
-            Target::Phase(
-                _,
-                Metric::ResponseP99
-                    | Metric::ResponseP999
-                    | Metric::ResponseMax
-                    | Metric::EndToEndP99
-                    | Metric::EndToEndP999
-                    | Metric::EndToEndMax
-            )
-        )
+        self.metric()
+            .is_some_and(|metric| Until::for_metric(metric).is_some() && metric.quantile() >= Some(0.99))
     }
 
     /// Sets whether the gate accepts a baseline with another load, machine or promise.

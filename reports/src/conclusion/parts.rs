@@ -33,7 +33,7 @@ impl Outlier<'_> {
 
 /// The part with the highest figure, of those that stand out.
 pub(super) fn worst(phase: &Phase, metric: Metric) -> Option<(&Breakdown, &PartFigures)> {
-    let figure = |part: &PartFigures| Until::percentile(metric, &part.latency_us);
+    let figure = |part: &PartFigures| Until::lowest_figure(metric, &part.latency_us);
     phase.outliers(Until::for_metric(metric)?).max_by(|a, b| figure(a.1).total_cmp(&figure(b.1)))
 }
 

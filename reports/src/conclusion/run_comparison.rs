@@ -82,7 +82,7 @@ pub(super) fn compare_across(
     metric: Metric,
 ) -> Option<RunComparison> {
     let [of_a, of_b] = [a, b].map(|subject| subject.judged(phase, metric));
-    let seed = bootstrap::seed_of(seed, &["across runs", &a.name, phase, metric.key()]);
+    let seed = bootstrap::seed_of(seed, &["across runs", &a.name, phase, &metric.key()]);
     let first = interval(&of_a.values(), seed)?;
     let second = interval(&of_b.values(), seed ^ 1)?;
     let comparison = |ratio, ci95, verdict| RunComparison {

@@ -51,11 +51,11 @@ pub use stalls::add_stall_warnings;
 fn summarize_phase(run: &Run, subject: &Subject, phase: &str) -> PhaseSummary {
     let figures = Figures::new(run, subject);
     let mut summary = PhaseSummary::new();
-    for metric in Metric::all() {
+    for metric in run.metrics(subject) {
         let values: Vec<f64> = figures.by_round(phase, metric).into_values().collect();
-        let seed = bootstrap::seed_of(run.seed, &[&subject.name, phase, metric.key()]);
+        let seed = bootstrap::seed_of(run.seed, &[&subject.name, phase, &metric.key()]);
         if let Some(interval) = interval(&values, seed) {
-            summary.insert(metric.key().to_owned(), interval);
+            summary.insert(metric.key().into_owned(), interval);
         }
     }
     summary

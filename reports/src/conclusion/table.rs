@@ -119,7 +119,7 @@ impl Row {
         conditions.is_excluded |= lapse_in_hold.is_some();
         let figures = Figures::new(run, subject);
         let (mut ranges, mut clock_doubts) = (Vec::new(), Vec::new());
-        for metric in Metric::all().filter(|metric| metric.quantile().is_some()) {
+        for metric in run.metrics(subject).into_iter().filter(|metric| metric.is_latency()) {
             let figure = figures.median(phase, metric);
             if is_shown_as_range(&figure) {
                 ranges.push((metric, figure.range));

@@ -36,7 +36,7 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
         Format::Markdown => markdown::document(&summary::of_run(&concluded())),
         Format::Csv => csv::table(&[], csv_rows(&concluded(), &[]))?,
         Format::Json => format!("{:#}\n", json(run, &concluded())?),
-        Format::Hgrm => hgrm::joined(&hgrm_files(histograms)),
+        Format::Hgrm => hgrm::joined(&hgrm_files(run, histograms)),
         Format::OpenMetrics => openmetrics::exposition(&openmetrics_run(&concluded(), histograms)),
         Format::DashboardSmaller => dashboard::entries(dashboard_entries(&concluded(), Direction::Lower))?,
         Format::DashboardBigger => dashboard::entries(dashboard_entries(&concluded(), Direction::Higher))?,
@@ -66,8 +66,9 @@ pub fn stage_to_export(
 }
 
 /// One distribution per subject, phase and kind, all trials merged: `kafka/steady/response` and its text.
-pub fn hgrm_files(histograms: &Histograms) -> Vec<(String, String)> {
-    distributions(histograms).map(|(name, merged)| (name, hgrm::in_milliseconds(&merged))).collect()
+pub fn hgrm_files(run: &record::Run, histograms: &Histograms) -> Vec<(String, String)> {
+    let run = super::concluded(run);
+    distributions(&run, histograms).map(|(name, merged)| (name, hgrm::in_milliseconds(&merged))).collect()
 }
 
 /// The summary that `--json` prints.

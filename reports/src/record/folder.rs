@@ -278,6 +278,26 @@ impl RunFolder {
         Ok(self)
     }
 
+    /// Reads the record, with the percentiles at these `quantiles` as far as the folder's histograms give them.
+    ///
+    /// # Errors
+    /// When the record or the histograms cannot be read.
+    pub fn record_with_quantiles(&self, quantiles: &[f64]) -> Result<Run, FolderError> {
+        let mut record = self.record()?;
+        if quantiles.is_empty() {
+            return Ok(record);
+        }
+        let histograms = self.histograms()?;
+        record.revise(|run| {
+            for subject in &mut run.subjects {
+                for trial in &mut subject.trials {
+                    trial.take_ranks(&subject.name, &histograms, run.profile.consumer_groups, quantiles);
+                }
+            }
+        });
+        Ok(record)
+    }
+
     /// Reads `histograms.hlog`; empty when the run was killed before it was written.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use queuebench_outputs::{
 
 use crate::{
     conclusion::{Concluded, Subject},
-    histograms::{Histograms, Kind},
+    histograms::{Histograms, Kind, new_histogram},
     run::{durability, provisioner},
     views::chart::estimate,
 };
@@ -46,7 +46,7 @@ pub(crate) fn csv_rows<'r>(run: &'r Concluded, swept: &'r [String]) -> impl Iter
         provisioner: provisioner(subject.provisioner),
         durability: durability(subject.durability),
         phase,
-        metric: metric.key(),
+        metric: metric.key().into_owned(),
         estimate: estimate(interval),
         trials: interval.trials,
         swept,
@@ -69,7 +69,7 @@ pub(crate) fn dashboard_entries(
         };
         // A dashboard finds a series by its name, and the CPU of the whole trial has the same title.
         let title = if metric == Metric::PhaseCpuPerMessage {
-            "CPU per message in the phase"
+            "CPU per message in the phase".into()
         } else {
             metric.title()
         };
@@ -86,6 +86,7 @@ pub(crate) fn bencher_measurements(run: &Concluded) -> impl Iterator<Item = benc
     figures(run).map(|(subject, phase, metric, Interval { median, ci95, .. })| {
         // Bencher defines `latency` in nanoseconds and `throughput` in operations per second. Five further measures
         // have names in that style, which users' series depend on.
+        let key = metric.key();
         let (measure, factor) = match metric {
             Metric::ResponseP50 => ("latency", 1e3),
             Metric::ResponseP95 => ("p95-latency", 1e3),
@@ -94,11 +95,11 @@ pub(crate) fn bencher_measurements(run: &Concluded) -> impl Iterator<Item = benc
             Metric::Throughput => ("throughput", 1.0),
             Metric::CpuPerMessage => ("cpu-ns-per-message", 1e3),
             Metric::RssPeak => ("memory-peak-bytes", 1.0),
-            _ => (metric.key(), 1.0),
+            _ => (&*key, 1.0),
         };
         bencher::Measurement {
             benchmark: format!("{}/{}/{phase}", subject.name, run.profile.name),
-            measure,
+            measure: measure.to_owned(),
             estimate: Estimate {
                 median: median * factor,
                 ci95: ci95.map(|ci95| ci95.map(|bound| bound * factor)),
@@ -142,7 +143,7 @@ fn latencies(run: &Concluded, subject: &Subject, histograms: &Histograms) -> Vec
     let mut all = Vec::new();
     for phase in BTreeSet::from_iter(run.measured_phases()) {
         for (kind, stage) in stages {
-            if let Some(histogram) = histograms.merged(&subject.name, &phase, kind) {
+            if let Some(histogram) = distribution(subject, histograms, &phase, kind) {
                 all.push(openmetrics::Latency { phase: phase.clone(), stage, histogram });
             }
         }
@@ -150,11 +151,27 @@ fn latencies(run: &Concluded, subject: &Subject, histograms: &Histograms) -> Vec
     all
 }
 
+/// The latencies of all trials, with the messages that failed; `None` if there is none of either.
+fn distribution(
+    subject: &Subject,
+    histograms: &Histograms,
+    phase: &str,
+    kind: Kind,
+) -> Option<Histogram<u64>> {
+    let mut histogram = histograms.merged(&subject.name, phase, kind).unwrap_or_else(new_histogram);
+    subject.add_failures(&mut histogram, phase, kind, |_| true);
+    if histogram.is_empty() { None } else { Some(histogram) }
+}
+
 /// A histogram for each subject, phase and kind, with all trials merged. Its name is like `kafka/steady/response`.
-pub(crate) fn distributions(histograms: &Histograms) -> impl Iterator<Item = (String, Histogram<u64>)> {
+pub(crate) fn distributions<'r>(
+    run: &'r Concluded,
+    histograms: &'r Histograms,
+) -> impl Iterator<Item = (String, Histogram<u64>)> {
     let keys: BTreeSet<(&str, &str, Kind)> =
         histograms.keys().map(|key| (key.subject.as_str(), key.phase.as_str(), key.kind)).collect();
-    keys.into_iter().filter_map(|(subject, phase, kind)| {
-        Some((format!("{subject}/{phase}/{kind}"), histograms.merged(subject, phase, kind)?))
+    keys.into_iter().filter_map(|(name, phase, kind)| {
+        let subject = run.subjects.iter().find(|subject| subject.name == name)?;
+        Some((format!("{name}/{phase}/{kind}"), distribution(subject, histograms, phase, kind)?))
     })
 }

@@ -103,7 +103,7 @@ fn find<'r>(runs: &'r [StoredRun], wanted: &HistoryQuery) -> Vec<Found<'r>> {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
                 let metric =
                     if wanted.follows_answer { point.latency_metric(phase, summary) } else { wanted.metric };
-                if let Some(&interval) = summary.get(metric.key()) {
+                if let Some(&interval) = summary.get(&*metric.key()) {
                     all.push(Found { run, point, id: id.clone(), subject, phase, metric, interval });
                 }
             }
@@ -229,7 +229,7 @@ mod tests {
         for (run, metric) in [(queues, Metric::EndToEndP95), (without_consumers, Metric::ResponseP95)] {
             let rows = history(&[StoredRun::from_run(&Concluded::of_record(&run), None)], &wanted);
             assert_eq!(rows[0].metric, metric);
-            assert_eq!(rows[0].points[0].interval, run.subjects[1].summary["steady-2k"][metric.key()]);
+            assert_eq!(rows[0].points[0].interval, run.subjects[1].summary["steady-2k"][&*metric.key()]);
         }
         assert_eq!(
             history(&runs(&[1.0]), &wanted)[0].metric,

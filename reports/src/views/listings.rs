@@ -85,7 +85,8 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn from_rows(rows: &[Row]) -> Self {
-        let titles = distinct(rows.iter().map(|row| row.metric.title()));
+        let titles = Vec::from_iter(rows.iter().map(|row| row.metric.title()));
+        let titles = distinct(&titles);
         let metric = if titles.is_empty() { "Nothing".to_owned() } else { and(&titles) };
         let changed: Vec<String> = rows
             .iter()

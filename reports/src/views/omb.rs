@@ -1,13 +1,13 @@
 //! The load and the rates of a run, cut up as the OpenMessaging Benchmark (OMB) reports them.
 
 use hdrhistogram::Histogram;
-use queuebench_model::{Metric, Phase, Window};
+use queuebench_model::{Phase, Window};
 use queuebench_outputs::export::omb::{self, Latencies, Load, Period};
 use serde_json::Value;
 
 use crate::{
     conclusion::{Concluded, Subject, TrialSeries},
-    histograms::{HIGHEST_NS, Histograms, Key, Kind, new_histogram},
+    histograms::{Histograms, Key, Kind, new_histogram},
     run::Profile,
 };
 
@@ -30,7 +30,7 @@ fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms
             periods: periods(trial, trial.phase(phase)?),
             latencies: latencies(
                 &|kind| histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind)),
-                &|metric| subject.failed_count(phase, metric, |round| round == trial.index),
+                &|histogram, kind| subject.add_failures(histogram, phase, kind, |round| round == trial.index),
             ),
         })
     };
@@ -43,27 +43,25 @@ fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms
         producers: number("producers"),
         consumers: number("consumers"),
         trials: subject.trials.iter().filter_map(of_trial).collect(),
-        latencies: latencies(&|kind| histograms.merged(&subject.name, phase, kind), &|metric| {
-            subject.failed_count(phase, metric, |_| true)
+        latencies: latencies(&|kind| histograms.merged(&subject.name, phase, kind), &|histogram, kind| {
+            subject.add_failures(histogram, phase, kind, |_| true);
         }),
     }
 }
 
-/// OMB has only numbers, and reads a missing one as 0. So a failed message gets the highest latency that we can record.
-fn latencies(find: &dyn Fn(Kind) -> Option<Histogram<u64>>, failed: &dyn Fn(Metric) -> u64) -> Latencies {
-    let of = |kind| find(kind).unwrap_or_else(new_histogram);
-    let with_failures = |kind, metric| {
-        let mut histogram = of(kind);
-        let count = failed(metric);
-        if count > 0 {
-            histogram.saturating_record_n(HIGHEST_NS, count);
-        }
+fn latencies(
+    find: &dyn Fn(Kind) -> Option<Histogram<u64>>,
+    add_failures: &dyn Fn(&mut Histogram<u64>, Kind),
+) -> Latencies {
+    let of = |kind| {
+        let mut histogram = find(kind).unwrap_or_else(new_histogram);
+        add_failures(&mut histogram, kind);
         histogram
     };
     Latencies {
-        service: with_failures(Kind::Service, Metric::ServiceP95),
+        service: of(Kind::Service),
         schedule_lag: of(Kind::ScheduleLag),
-        end_to_end: with_failures(Kind::EndToEnd, Metric::EndToEndP95),
+        end_to_end: of(Kind::EndToEnd),
     }
 }
 

@@ -145,10 +145,8 @@ fn row(pair: [&Concluded; 2], comparison: &RunComparison, palette: &Palette) -> 
         subject: comparison.subject.clone(),
         place: palette.place(&comparison.subject),
         metric: match comparison.metric {
-            metric @ (Metric::Throughput | Metric::Received) => {
-                short_noun(metric, pair[1].counted).to_owned()
-            }
-            metric => metric.title().to_owned(),
+            metric @ (Metric::Throughput | Metric::Received) => short_noun(metric, pair[1].counted),
+            metric => metric.title().into_owned(),
         },
         unit: scale.word,
         first: scale.figure(&comparison.first),

@@ -300,7 +300,7 @@ impl Sections<'_> {
                 }
                 let id = format!(
                     "chart-throughput-{index}-{}",
-                    if metric == Metric::Received { metric.title() } else { word }
+                    if metric == Metric::Received { "received" } else { word }
                 );
                 let caption = format!("{caption}, {word}");
                 charts.extend(self.dots(&id, &caption, phase, metric, Some(axis.clone())));

@@ -80,7 +80,7 @@ impl StoredPoint {
         let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| fault.name()));
         let faults = (!faults.is_empty()).then(|| format!("with {}", and(&faults)));
         let with_metric = |phase: String| {
-            let key = run.latency_metric(&phase).key().to_owned();
+            let key = run.latency_metric(&phase).key().into_owned();
             (phase, key)
         };
         Self {
@@ -96,7 +96,7 @@ impl StoredPoint {
     pub(crate) fn latency_metric(&self, phase: &str, summary: &PhaseSummary) -> Metric {
         match self.latency_metrics.get(phase).and_then(|key| key.parse().ok()) {
             Some(metric) => metric,
-            None if summary.contains_key(Metric::EndToEndP95.key()) => Metric::EndToEndP95,
+            None if summary.contains_key(&*Metric::EndToEndP95.key()) => Metric::EndToEndP95,
             None => Metric::ResponseP95,
         }
     }

@@ -300,7 +300,7 @@ fn heading_of_figure(run: &Concluded, metric: Metric, phase: &str) -> Heading {
     let (events, usual) = run.ranking_metrics();
     let leads = run.capacity.is_none() && events.iter().chain(&usual).any(|(ranked, _)| *ranked == metric);
     Heading {
-        title: capitalized(heading_in(run, metric)),
+        title: capitalized(&heading_in(run, metric)),
         unit,
         brief: short_heading_in(run, metric, word),
         leads,

@@ -54,14 +54,14 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
 }
 
 /// A metric's name above a column of this run.
-pub(crate) fn heading_in(run: &Concluded, metric: Metric) -> &'static str {
-    if metric == Metric::Received { run.kind.terms.delivered } else { run.counted.heading(metric) }
+pub(crate) fn heading_in(run: &Concluded, metric: Metric) -> String {
+    if metric == Metric::Received { run.kind.terms.delivered.to_owned() } else { run.counted.heading(metric) }
 }
 
 /// The same for a narrow column, with its unit.
 pub(crate) fn short_heading_in(run: &Concluded, metric: Metric, unit: &str) -> String {
     match metric {
-        Metric::Received => with_unit(heading_in(run, metric), unit),
+        Metric::Received => with_unit(&heading_in(run, metric), unit),
         _ => run.counted.short_heading(metric, unit),
     }
 }
@@ -125,8 +125,8 @@ impl Column {
 
 impl Counted {
     /// A metric's name above a column.
-    pub(crate) fn heading(self, metric: Metric) -> &'static str {
-        match (self, metric) {
+    pub(crate) fn heading(self, metric: Metric) -> String {
+        let heading = match (self, metric) {
             (Self::Messages, Metric::Throughput) => "acked",
             (Self::Messages, Metric::ResponseP50) => "publish latency p50",
             (Self::Messages, Metric::ResponseP95) => "publish latency p95",
@@ -134,8 +134,9 @@ impl Counted {
             (_, Metric::Received) => "delivered",
             (_, Metric::CpuPerMessage | Metric::PhaseCpuPerMessage) => "CPU",
             (_, Metric::RssPeak) => "memory",
-            _ => metric.title(),
-        }
+            _ => &metric.title(),
+        };
+        heading.to_owned()
     }
 
     /// A metric's heading for a narrow column, with its unit.
@@ -145,7 +146,7 @@ impl Counted {
             Metric::CpuPerMessage | Metric::PhaseCpuPerMessage => format!("CPU {unit} per {}", self.one()),
             Metric::Recovery => format!("recovers in {unit}"),
             Metric::DrainTime => format!("drains in {unit}"),
-            _ => with_unit(self.heading(metric), unit),
+            _ => with_unit(&self.heading(metric), unit),
         }
     }
 

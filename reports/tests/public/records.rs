@@ -328,8 +328,8 @@ fn omb_gets_a_result_for_each_subject_and_measured_phase() {
 
 #[test]
 fn distributions_are_written_for_every_phase_and_kind() {
-    let (_, histograms) = sample::run();
-    let files = hgrm_files(&histograms);
+    let (run, histograms) = sample::run();
+    let files = hgrm_files(&run, &histograms);
     assert_eq!(files.len(), 4 * 4 * 4);
     let (name, text) = &files[0];
     assert_eq!(name, "composite/saturation/response");

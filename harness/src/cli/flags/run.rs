@@ -61,8 +61,8 @@ pub(crate) struct RunFlags {
     /// Seed for payloads, keys, arrivals and trial order
     #[arg(long, default_value = "1")]
     seed: Option<u64>,
-    /// Systems and servers that must start, separated by commas, or `all`. Defaults to the entries of
-    /// QUEUEBENCH_REQUIRE that this run uses
+    /// Systems and servers of a built-in list that must start, separated by commas, or `all`. Those that you name always
+    /// must. Defaults to the entries of QUEUEBENCH_REQUIRE that this run uses
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     require: Vec<String>,
     /// Name the run in its title, in `runs` and in comparisons, like `main`

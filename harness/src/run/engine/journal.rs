@@ -40,6 +40,8 @@ pub(crate) struct Journal {
     pub(crate) missing: Vec<Skipped>,
     /// Whether to save after each trial and draw the pages. Otherwise the folder gets only the final record.
     pub(crate) writes_all: bool,
+    /// The quantiles that a trial records only because a gate or an objective names them.
+    pub(crate) further_quantiles: Vec<f64>,
     histograms: Histograms,
     /// The histograms of the trials since the folder was last written.
     unsaved: Histograms,
@@ -67,6 +69,7 @@ impl Journal {
             failures: Vec::new(),
             missing: Vec::new(),
             writes_all: true,
+            further_quantiles: Vec::new(),
             histograms: Histograms::default(),
             unsaved: Histograms::default(),
             candidates: Vec::new(),
@@ -94,6 +97,7 @@ impl Journal {
         let folder = RunFolder::create(&self.folder.path().join(parent), name)?;
         let mut part = Self::begin(record, folder, short_id(whole.seed))?;
         part.writes_all = self.writes_all;
+        part.further_quantiles.clone_from(&self.further_quantiles);
         Ok(part)
     }
 
@@ -145,7 +149,7 @@ impl Journal {
     /// every trial before anything judges the trial.
     pub(crate) fn complete_trial(&mut self, name: &str, finished: &mut Finished) {
         let Finished { result, histograms, .. } = finished;
-        result.trial.take_ranks(&result.subject, histograms, result.groups.into());
+        result.trial.take_ranks(&result.subject, histograms, result.groups.into(), &self.further_quantiles);
         let policy_warning = admission::explain_loss(self.subject(name), &mut result.trial);
         self.warn(policy_warning);
     }

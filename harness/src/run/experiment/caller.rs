@@ -20,6 +20,8 @@ pub(crate) struct Caller {
     pub(crate) faults: Vec<(String, Span)>,
     /// The subjects that a bench's filter has chosen; `None` for all.
     pub(crate) chosen: Option<Vec<String>>,
+    /// Whether a subject that cannot start is skipped, as in a built-in list. A bench does that.
+    pub(crate) may_skip: bool,
 }
 
 impl Caller {

@@ -9,7 +9,7 @@ use queuebench_queue::Durability;
 use queuebench_reports::gate::Slo;
 
 use super::command_line::flag;
-use super::compare::{or_usual, subjects_for};
+use super::compare::{backends_flag, or_usual, subjects_for};
 use super::draft::Draft;
 use super::load::LoadOptions;
 use super::point::Task;
@@ -116,10 +116,7 @@ impl SearchOptions {
         for condition in &slo {
             start += &flag("slo", &condition.to_string());
         }
-        if !takes_subjects_of_profile {
-            let names: Vec<&str> = subjects.iter().map(|subject| subject.name.as_str()).collect();
-            start += &format!(" --backends {}", names.join(","));
-        }
+        start += &backends_flag(backends);
         Ok(Draft {
             compared: "capacity",
             subjects,
@@ -159,6 +156,21 @@ impl SearchOptions {
         }
         words
     }
+}
+
+/// Refuses the faults, events and gates of a user's profile, since a search would pass without them.
+pub(super) fn refuse_what_a_search_leaves_out(profile: &Profile) -> Result<(), Usage> {
+    let (what, way_out) = if profile.has_faults() || !profile.consumer_events().is_empty() {
+        ("faults or events", "take them out")
+    } else if !profile.gates.is_empty() {
+        ("gates", "take them out, and give the limits of the search with --slo")
+    } else {
+        return Ok(());
+    };
+    Err(Usage::new(format!(
+        "profile {} has {what} for its own phases, which a capacity search does not run; {way_out}",
+        profile.name
+    )))
 }
 
 /// Removes the profile's faults and consumer events, and tells the user. They are timed for the profile's phases, and a

@@ -64,6 +64,7 @@ pub(super) fn queues(
             profile.name
         )));
     }
+    let command = command("queues", backends, name, load);
     let backends = or_usual(backends, &Backend::COMPARED);
     for &BackendName { backend, .. } in &backends {
         if backend == Backend::Cluster {
@@ -74,7 +75,7 @@ pub(super) fn queues(
         }
     }
     let subjects = subjects_for(&backends, &profile, durability)?;
-    Ok(Draft::rounds("queues", subjects, profile, command("queues", &backends, name, load)))
+    Ok(Draft::rounds("queues", subjects, profile, command))
 }
 
 /// Drafts a comparison of stores under the profile `name`. Refuses a backend that is not a store.
@@ -85,12 +86,13 @@ pub(super) fn stores(
     load: &LoadOptions,
     durability: Option<Durability>,
 ) -> Result<Draft, Usage> {
+    let command = command("kv", backends, name, load);
     let backends = or_usual(backends, &Backend::STORES);
     if let Some(BackendName { backend, .. }) = backends.iter().find(|named| !named.backend.is_store()) {
         return Err(Usage::new(format!("{backend} is not a store; the stores are kv and etcd")));
     }
     let subjects = subjects_for(&backends, &profile, durability)?;
-    Ok(Draft::rounds("kv", subjects, profile, command("kv", &backends, name, load)))
+    Ok(Draft::rounds("kv", subjects, profile, command))
 }
 
 /// Drafts a comparison of a load test's own operations, or of its own stores and the stores that it names as rivals.
@@ -140,15 +142,15 @@ pub(super) fn subjects_for(
     Ok(subjects)
 }
 
-/// Formats the backends as the value of `--backends`.
-pub(super) fn list(backends: &[BackendName]) -> String {
-    let names: Vec<&str> = backends.iter().map(|backend| backend.name.as_str()).collect();
-    names.join(",")
+/// The `--backends` of a command that repeats the run. The built-in list stays unnamed, since only it may skip one.
+pub(super) fn backends_flag(named: &[BackendName]) -> String {
+    let names: Vec<&str> = named.iter().map(|backend| backend.name.as_str()).collect();
+    if names.is_empty() { String::new() } else { format!(" --backends {}", names.join(",")) }
 }
 
 /// Returns the beginning of the `compare` command that repeats the run.
 fn command(compared: &str, backends: &[BackendName], profile_name: &str, load: &LoadOptions) -> String {
-    let mut command = format!("compare {compared} --backends {}", list(backends));
+    let mut command = format!("compare {compared}{}", backends_flag(backends));
     // If flags describe the whole load, the command must not name the profile: defaults like `--partitions` follow from
     // the other flags only without `--profile`.
     let has_flags = !load.flags(Scope::Load).is_empty() || !load.sweep.is_empty();

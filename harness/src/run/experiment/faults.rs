@@ -61,6 +61,11 @@ impl Target {
         fault.victims(self.server, self.deployment.replicas.into(), self.child.as_deref()) > 0
     }
 
+    /// Whether the fault would hit them if they had enough replicas.
+    fn is_meant_by(&self, fault: &ScheduledFault) -> bool {
+        fault.victims(self.server, 3, self.child.as_deref()) > 0
+    }
+
     /// Whether the run starts these servers itself. It does not if the subject has the key `at`. If the subject names
     /// an image or a program, it does, even if `--at` gives an address for this kind of server.
     pub(super) fn is_started(&self, sources: &Sources) -> bool {
@@ -134,6 +139,31 @@ pub(super) fn check_targets(points: &[Point], sources: &Sources) -> Result<(), U
     Ok(())
 }
 
+/// Says which fault the subject would not get, and why. A fault may be addressed to another server or child.
+pub(super) fn obstacle(
+    subject: &SubjectRequest,
+    profile: &Profile,
+    sources: &Sources,
+    names: &Names,
+) -> Option<String> {
+    let targets = targets(subject);
+    for fault in &profile.faults {
+        let is_hit = hits_own_processes(fault, subject)
+            || targets.iter().any(|target| target.is_started(sources) && target.is_hit_by(fault));
+        let has_addressee = matches!(fault.target, Some(FaultTarget::Server(_)))
+            || fault.release().is_some()
+            || fault.child.is_some();
+        let is_for_another = has_addressee && !targets.iter().any(|target| target.is_meant_by(fault));
+        if !is_hit && !is_for_another {
+            return Some(format!(
+                "cannot get the fault `{fault}`: {}",
+                why_spared(fault, subject, sources, names)
+            ));
+        }
+    }
+    None
+}
+
 struct AskedFault {
     fault: ScheduledFault,
     /// Whether any subject gets it at any point.
@@ -187,8 +217,7 @@ fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, sources: &Source
         format!(
             "the server of {name} runs already, and the run breaks only those that it starts; leave out --at, or cause the fault yourself while a load without faults runs"
         )
-    } else if targets.iter().all(|target| fault.victims(target.server, 3, target.child.as_deref()) == 0) {
-        // The fault would hit nothing even with 3 replicas, so more replicas would not help.
+    } else if !targets.iter().any(|target| target.is_meant_by(fault)) {
         format!("it is not meant for the server of {name}")
     } else if subject.backend.takes_replicas() {
         format!("{name} has too few servers, so add {} 3", names.replicas)

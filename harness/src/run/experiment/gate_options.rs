@@ -37,8 +37,10 @@ impl GateOptions {
                           --gate 'p95 <= 1.1x baseline'";
             return Err(Usage::new(advice).into());
         }
-        let baseline = self.baseline.as_deref().map(read_baseline).transpose()?;
-        let gates = Gates { gates, baseline };
+        let mut gates = Gates { gates, baseline: None };
+        if let Some(path) = &self.baseline {
+            gates.baseline = Some(read_baseline(path, &gates.further_quantiles())?);
+        }
         if let Some(gate) = gates.lacking_baseline() {
             let usage = Usage::naming(|names| {
                 format!("gate \"{gate}\" compares with a baseline; give one with {} RUN", names.baseline)
@@ -59,11 +61,12 @@ impl GateOptions {
 }
 
 /// Reads the record of the run at `path`. Refuses a sweep, since only one of its points can be a baseline.
-fn read_baseline(path: &Path) -> Result<Run, Usage> {
+fn read_baseline(path: &Path, quantiles: &[f64]) -> Result<Run, Usage> {
     if RunFolder::open(path).is_ok_and(|folder| is_sweep(&folder)) {
         return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
     }
-    let record = RunFolder::open(&RunnerFiles::locate(path)).and_then(|folder| folder.record());
+    let record = RunFolder::open(&RunnerFiles::locate(path))
+        .and_then(|folder| folder.record_with_quantiles(quantiles));
     record.map_err(|error| Usage::naming(|names| format!("{}: {error}", names.baseline)))
 }
 

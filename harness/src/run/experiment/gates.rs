@@ -6,6 +6,8 @@ use queuebench_reports::gate::{self, Gate, GateError};
 use queuebench_reports::record::{self, Environment};
 use queuebench_reports::run::Run;
 
+use super::usage::Usage;
+
 /// Conditions, and the earlier run that some of them compare with.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gates {
@@ -19,6 +21,11 @@ impl Gates {
     /// Whether there are no gates.
     pub(crate) fn is_empty(&self) -> bool {
         self.gates.is_empty()
+    }
+
+    /// Returns the quantiles of the gates' percentiles that a record does not have by itself.
+    pub(crate) fn further_quantiles(&self) -> Vec<f64> {
+        self.gates.iter().filter_map(|gate| gate.metric()?.further_quantile()).collect()
     }
 
     /// Returns the first gate that needs a baseline although none was given; `None` if nothing is lacking.
@@ -64,13 +71,23 @@ impl Gates {
         Ok(())
     }
 
-    /// Returns a warning for each gate that probably points the wrong way, or that cannot be decided against the
-    /// baseline. `trials` is the number of trials of each subject, or `None` if the run adds trials as needed.
-    pub(crate) fn warnings(&self, trials: Option<usize>) -> Vec<String> {
+    /// Refuses a gate that too few trials cannot decide against the baseline. `trials` is the number of trials of each
+    /// subject, or `None` if the run adds trials as needed.
+    pub(super) fn check_trials(&self, trials: Option<usize>) -> Result<(), Usage> {
+        let Some(baseline) = self.baseline.as_ref().map(Run::decode) else { return Ok(()) };
+        match self.gates.iter().find_map(|gate| gate.cannot_decide(&baseline, trials)) {
+            Some(reason) => Err(Usage::new(format!("the gate {reason}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns a warning for each gate that probably points the wrong way, or that may be inconclusive against the
+    /// baseline.
+    pub(super) fn warnings(&self) -> Vec<String> {
         let baseline = self.baseline.as_ref().map(Run::decode);
         let mut warnings = Vec::new();
         for gate in &self.gates {
-            let warning = gate.wrong_way().or_else(|| gate.cannot_decide(baseline.as_ref()?, trials));
+            let warning = gate.wrong_way().or_else(|| gate.may_not_decide(baseline.as_ref()?));
             if let Some(warning) = warning {
                 warnings.push(format!("the gate {warning}"));
             }

@@ -10,7 +10,7 @@ use queuebench_queue::Durability;
 
 use super::assignment::{self, Assignment, Origin};
 use super::command_line::flag;
-use super::compare::{list, or_usual};
+use super::compare::{backends_flag, or_usual};
 use super::draft::Draft;
 use super::load::LoadOptions;
 use super::usage::Usage;
@@ -44,11 +44,10 @@ impl PipelineOptions {
             assignment::apply_keeping_lines(&[soak], &mut profile, &mut [])?;
             profile.check()?;
         }
-        let backends = or_usual(backends, &Backend::COMPARED);
-        let pipelines = pipelines_over(&backends, &profile, durability)?;
+        let pipelines = pipelines_over(&or_usual(backends, &Backend::COMPARED), &profile, durability)?;
         let subjects = self.with_processors(pipelines, &mut profile)?;
 
-        let mut command = format!("compare pipeline --backends {}", list(&backends));
+        let mut command = format!("compare pipeline{}", backends_flag(backends));
         match self.soak {
             Some(minutes) => command += &flag("soak", &minutes.to_string()),
             // The command names no profile here, because the duration follows from the rate only without `--profile`.

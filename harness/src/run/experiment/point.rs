@@ -40,6 +40,8 @@ pub(crate) struct Point {
     pub(crate) values: Vec<String>,
     pub(crate) profile: Profile,
     pub(crate) subjects: Vec<SubjectRequest>,
+    /// Each subject that the run skips because it cannot do all that is asked, with the reason.
+    pub(crate) unable: Vec<(String, String)>,
     /// Each subject that a swept key does not reach, with that key.
     pub(crate) ignored_keys: Vec<(String, String)>,
     /// Whether a default like `--partitions` has followed from a swept value. A sweep over a profile would not give this load.
@@ -61,6 +63,7 @@ impl Point {
             values: Vec::new(),
             profile,
             subjects,
+            unable: Vec::new(),
             ignored_keys: Vec::new(),
             has_own_defaults: false,
             objective: None,
@@ -69,6 +72,11 @@ impl Point {
             holds: Vec::new(),
             command: String::new(),
         }
+    }
+
+    /// Why the run skips the subject; `None` if it can do all that is asked.
+    pub(crate) fn obstacle(&self, subject: &SubjectRequest) -> Option<&str> {
+        self.unable.iter().find(|(name, _)| *name == subject.name).map(|(_, reason)| reason.as_str())
     }
 
     /// Whether a curve, a search or a soak test sends more than the profile's own trials.

@@ -48,7 +48,7 @@ fn plan_of_trials(point: &Point, task: &Task) -> Vec<String> {
         lines.push(format!("Load: {text}"));
     }
     for subject in &point.subjects {
-        if let Some(obstacle) = subject.obstacle(profile) {
+        if let Some(obstacle) = point.obstacle(subject) {
             lines.push(format!("{} is skipped: {obstacle}", subject.name));
         }
     }
@@ -90,7 +90,7 @@ fn highest(search: &CapacityTask) -> String {
 
 /// The subjects that can run the point's load.
 fn able(point: &Point) -> Vec<&SubjectRequest> {
-    point.subjects.iter().filter(|subject| subject.obstacle(&point.profile).is_none()).collect()
+    point.subjects.iter().filter(|subject| point.obstacle(subject).is_none()).collect()
 }
 
 /// Describes one trial: a line that names the subjects, then the phases, faults and events in order of time.

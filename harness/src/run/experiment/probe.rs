@@ -64,13 +64,11 @@ impl CapacityTask {
 /// The share of the messages that lie beyond a percentile; 1 for any other metric.
 fn share_beyond(metric: Metric) -> f64 {
     match metric {
-        Metric::ResponseP50 | Metric::EndToEndP50 => 0.5,
-        Metric::ResponseP90 | Metric::EndToEndP90 => 0.1,
-        Metric::ResponseP95 | Metric::EndToEndP95 | Metric::ServiceP95 => 0.05,
-        Metric::ResponseP99 | Metric::EndToEndP99 => 0.01,
-        // No length is enough for a maximum, so it gets that of the highest percentile.
-        Metric::ResponseP999 | Metric::EndToEndP999 | Metric::ResponseMax | Metric::EndToEndMax => 0.001,
-        _ => 1.0,
+        // No length is enough for a maximum, so it gets that of the p99.9.
+        Metric::ResponseMax | Metric::EndToEndMax => 0.001,
+        Metric::ScheduleLagP99 | Metric::WaitingP50 | Metric::WaitingP99 => 1.0,
+        // In millionths, which are exact.
+        _ => metric.quantile().map_or(1.0, |quantile| (1e6 - (quantile * 1e6).round()) / 1e6),
     }
 }
 

@@ -10,7 +10,7 @@ use queuebench_harness::profile::{Profile, RateShape, builtin};
 use queuebench_harness::subject::SubjectRequest;
 use queuebench_harness::units::Rate;
 use queuebench_model::AUTO;
-use queuebench_reports::gate::Gate;
+use queuebench_reports::gate::{Gate, Slo};
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{Axis, label};
 
@@ -27,7 +27,7 @@ use super::resolved::{Experiment, Isolation};
 use super::usage::{Remarks, Usage};
 use super::{
     capacity, checks, compare, faults, input_hashes, machines, modest_load, pipeline, platform, programs,
-    repeat, service, set, standard, sweep, systems, targets,
+    repeat, service, set, skips, standard, sweep, systems, targets,
 };
 
 impl Request {
@@ -67,7 +67,7 @@ impl Request {
         }
         let addresses = machines::addresses(&self.placement, &self.servers, &base.subjects)?;
         builder.check(&base, remarks)?;
-        let require = checks::required(&self.require, &base.subjects)?;
+        let mut require = checks::required(&self.require, &base.subjects)?;
         capacity::say_how_read(&self.question.slo, remarks);
         // Copies the profile through TOML, since a clone would keep the whole trace in memory for as long as the run
         // lasts.
@@ -80,7 +80,16 @@ impl Request {
             sweep::plan(&builder, &self.servers, &set, &base, remarks)?
         };
         self.complete_points(&mut points, &axes, &draft, remarks)?;
-        warn_of_gates(&gates, &points[0].profile, &draft.task, remarks);
+        let named = skips::named_subjects(&self, &draft);
+        skips::leave_out_or_refuse(&mut points, &named, &self.servers, &draft.task)?;
+        require.extend(named);
+        // A search has no number of trials that is known beforehand.
+        if draft.task.is_rounds() {
+            gates.check_trials(fixed_trials(&points[0].profile))?;
+        }
+        for warning in gates.warnings() {
+            remarks.warn(&warning);
+        }
 
         input_hashes::note(&mut profile, &mut points)?;
         input_hashes::check(&self.input_hashes, &points)?;
@@ -98,6 +107,7 @@ impl Request {
             command: command + &sweep_flags(&axes, &all_values),
             repeat: repeat::in_folder(&draft, &flags, &points),
             has_code_of_profile: programs::has_code_of_profile(&draft.subjects, &points),
+            further_quantiles: further_quantiles(&gates, &self.question.slo, &draft.task),
             name: self.name,
             compared: draft.compared.to_owned(),
             task: draft.task,
@@ -207,6 +217,9 @@ impl Request {
             Kind::Pipeline => self.pipeline.draft(backends, &name, profile, load, durability)?,
             Kind::Service => self.service.draft(named, profile, &self.servers)?,
             Kind::Capacity => {
+                if self.has_profile_file() {
+                    capacity::refuse_what_a_search_leaves_out(&profile)?;
+                }
                 capacity::leave_out_timeline(&mut profile, remarks);
                 // The objective moves into the search, so that it does not also ask for a verdict or for headroom.
                 let slo = std::mem::take(&mut self.question.slo);
@@ -299,7 +312,7 @@ impl Request {
         self.refuse_what_a_sweep_cannot_honour()?;
         service::check_flags(&self.load, self.servers.sources.via, subjects)?;
         // Gives the subjects the values of `--at`, `--allow-harm` and `--replicas`.
-        self.servers.apply(profile, subjects, remarks)?;
+        self.servers.apply(profile, subjects)?;
         systems::warn_of_bare_queues(profile, subjects, remarks);
         let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
         // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
@@ -418,13 +431,16 @@ impl Request {
     /// The files that the flags name: the profile, unless it is built in, and the baseline.
     fn own_files(&self) -> Vec<PathBuf> {
         let mut files = Vec::new();
-        if let Some(name) = &self.profile
-            && builtin::text(name).is_none()
-        {
-            files.push(PathBuf::from(name));
+        if self.has_profile_file() {
+            files.extend(self.profile.as_deref().map(PathBuf::from));
         }
         files.extend(self.gates.files());
         files
+    }
+
+    /// Whether the profile is the user's own, and not built in.
+    pub(super) fn has_profile_file(&self) -> bool {
+        self.profile.as_deref().is_some_and(|name| builtin::text(name).is_none())
     }
 }
 
@@ -432,11 +448,18 @@ fn has_changing_rate(profile: &Profile) -> bool {
     profile.phases.iter().any(|phase| !matches!(phase.rate, None | Some(RateShape::Constant(_))))
 }
 
-/// Warns of the gates that probably point the wrong way, or that the run's trials cannot decide.
-fn warn_of_gates(gates: &Gates, profile: &Profile, task: &Task, remarks: Remarks<'_>) {
-    let has_fixed_trials = task.is_rounds() && profile.trials != Profile::AUTO_TRIALS;
-    let trials = if has_fixed_trials { Some(profile.trials as usize) } else { None };
-    for warning in gates.warnings(trials) {
-        remarks.warn(&warning);
-    }
+/// The number of trials of each subject; `None` if the run adds trials as needed.
+fn fixed_trials(profile: &Profile) -> Option<usize> {
+    if profile.trials == Profile::AUTO_TRIALS { None } else { Some(profile.trials as usize) }
+}
+
+/// The quantiles that a trial records only because a gate or an objective names them.
+fn further_quantiles(gates: &Gates, objective: &[Slo], task: &Task) -> Vec<f64> {
+    let objective = match task {
+        Task::Rounds => objective,
+        Task::Capacity(search) => &search.slo,
+    };
+    let mut quantiles = gates.further_quantiles();
+    quantiles.extend(objective.iter().filter_map(|slo| slo.metric().further_quantile()));
+    quantiles
 }

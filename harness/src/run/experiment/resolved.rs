@@ -26,6 +26,8 @@ pub(crate) struct Experiment {
     pub(crate) task: Task,
     /// The gates that the finished run must pass.
     pub(crate) gates: Gates,
+    /// The quantiles that a trial records only because a gate or an objective names them.
+    pub(crate) further_quantiles: Vec<f64>,
     /// The load without the swept values.
     pub(crate) profile: Profile,
     /// In the order of the command, and without the swept values.

@@ -9,7 +9,7 @@ use queuebench_stores::cluster::ClusterConfig;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::assignment::{self, Assignment, Origin};
-use super::usage::{Remarks, Usage};
+use super::usage::Usage;
 
 /// The environment variable that stands in for `--data-dir`.
 pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
@@ -90,12 +90,11 @@ impl ServerOptions {
         &mut self,
         profile: &mut Profile,
         subjects: &mut [SubjectRequest],
-        remarks: Remarks<'_>,
     ) -> anyhow::Result<()> {
         let mut assignments = self.read_addresses(subjects)?;
         assignments.extend(self.harm_assignments(subjects)?);
         if let Some(replicas) = self.replicas {
-            assignments.extend(replica_assignments(subjects, replicas, remarks)?);
+            assignments.extend(replica_assignments(subjects, replicas)?);
         }
         assignment::apply_keeping_lines(&assignments, profile, subjects)
     }
@@ -162,15 +161,8 @@ impl ServerOptions {
 
 /// What `--replicas` sets: that many replicas, members or nodes for each subject that can have them, unless its
 /// table in the profile sets the number. Fails if more than one is asked for and no subject can have them.
-fn replica_assignments(
-    subjects: &[SubjectRequest],
-    replicas: u8,
-    remarks: Remarks<'_>,
-) -> Result<Vec<Assignment>, Usage> {
-    let can_have_more = subjects.iter().any(|subject| {
-        subject.backend.takes_replicas() || subject.backend.traits().replicas == Replicas::Nodes
-    });
-    if replicas > 1 && !can_have_more {
+fn replica_assignments(subjects: &[SubjectRequest], replicas: u8) -> Result<Vec<Assignment>, Usage> {
+    if replicas > 1 && !subjects.iter().any(can_have_replicas) {
         let able: Vec<_> =
             Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name).collect();
         return Err(Usage::naming(|names| {
@@ -183,7 +175,7 @@ fn replica_assignments(
     }
     let mut assignments = Vec::new();
     for (index, subject) in subjects.iter().enumerate() {
-        for key in keys_of_replicas(subject, replicas, remarks) {
+        for key in keys_of_replicas(subject, replicas)? {
             let count = Assignment::new(key, replicas.into(), Origin::OtherFlag("replicas"));
             assignments.push(count.default_for_subject(index));
         }
@@ -191,12 +183,18 @@ fn replica_assignments(
     Ok(assignments)
 }
 
-/// The keys of a subject that `--replicas COUNT` stands for. Warns if the flag is lost on the subject.
-fn keys_of_replicas(subject: &SubjectRequest, count: u8, remarks: Remarks<'_>) -> &'static [&'static str] {
-    match subject.backend.traits().replicas {
+/// Whether the subject can have more than one replica, member or node.
+pub(super) fn can_have_replicas(subject: &SubjectRequest) -> bool {
+    subject.backend.takes_replicas() || subject.backend.traits().replicas == Replicas::Nodes
+}
+
+/// The keys of a subject that `--replicas COUNT` stands for.
+fn keys_of_replicas(subject: &SubjectRequest, count: u8) -> Result<&'static [&'static str], Usage> {
+    Ok(match subject.backend.traits().replicas {
         Replicas::Nodes if subject.overrides.contains_key("nodes") => {
-            remarks.warn(&format!("--replicas does not apply to {}, whose table sets `nodes`", subject.name));
-            &[]
+            return Err(Usage::naming(|names| {
+                format!("the table of {} sets `nodes`; take that out, or {}", subject.name, names.replicas)
+            }));
         }
         // A cluster with fewer nodes than its replication factor assigns no partitions.
         Replicas::Nodes if u16::from(count) < ClusterConfig::default().replication_factor => {
@@ -206,11 +204,8 @@ fn keys_of_replicas(subject: &SubjectRequest, count: u8, remarks: Remarks<'_>) -
         // Only a store has more than one by default, so `--replicas 1` changes nothing for other subjects.
         kind if count == 1 && kind != Replicas::Members => &[],
         _ if subject.backend.takes_replicas() => &["replicas"],
-        _ => {
-            remarks.warn(&format!("--replicas does not apply to {}", subject.name));
-            &[]
-        }
-    }
+        _ => &[],
+    })
 }
 
 /// Reads and checks the folder in `QUEUEBENCH_DATA_DIR`, for a front end that has no `--data-dir`. Returns `None` if

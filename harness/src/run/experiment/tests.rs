@@ -177,6 +177,28 @@ fn the_folder_repeats_a_sweep_with_the_defaults_that_followed_from_its_values() 
 }
 
 #[test]
+fn a_named_subject_gets_all_that_is_asked_and_a_built_in_list_skips_the_others() {
+    let cases = [
+        ("nats,redis --at redis=127.0.0.1:1 --faults kill-leader", "redis cannot get the fault"),
+        ("nats,memory --faults kill-leader", "memory cannot get the fault"),
+        ("nats,memory --replicas 3", "memory cannot have the 3 replicas of --replicas"),
+        ("nats --faults kill-follower --sweep replicas=1,3", "nats has too few servers"),
+    ];
+    for (flags, words) in cases {
+        let refusal = refusal(&format!("--rate 10 --backends {flags}"));
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    // The upgrade names its server, so the other one is a control.
+    let named = resolve("--rate 10 --backends nats@2.11.3,redis --upgrade-to nats@2.12.1").unwrap();
+    assert!(named.points[0].unable.is_empty());
+    assert!(named.require.contains(&"redis".to_owned()));
+
+    let built_in = resolve("--rate 10 --faults kill-leader").unwrap();
+    assert!(matches!(&built_in.points[0].unable[..], [(name, _)] if name == "memory"));
+    assert!(!built_in.command.contains("--backends"), "{}", built_in.command);
+}
+
+#[test]
 fn replicas_yield_to_a_key_of_the_profile_and_an_address_does_not() {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     let text = "name = 'own'\nworkload.payload = '64B'\nsubjects.nats.replicas = 5\nsubjects.kafka = {}\n\

@@ -21,7 +21,7 @@ pub(crate) struct Names {
     pub(crate) to: &'static str,
 }
 
-const FLAGS: Names = Names {
+pub(super) const FLAGS: Names = Names {
     backends: "--backends",
     profile: "--profile",
     rate: "--rate",

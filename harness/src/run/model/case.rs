@@ -222,6 +222,10 @@ impl Case {
             subjects: names.iter().map(|name| Truth::draw(dice, name, load)).collect(),
             mishaps: Vec::new(),
         };
+        // One trial decides no gate against a baseline.
+        if case.trials == "1" && matches!(case.gate, Some(Gate::Latency(_) | Gate::Outage)) {
+            case.trials = "3";
+        }
         for _ in 0..pick(dice, &[0, 1, 1, 2, 3, 3]) {
             let mishap = case.draw_mishap(dice);
             if case.mishaps.iter().all(|known| case.has_one_answer(known, &mishap)) {

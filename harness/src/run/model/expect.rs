@@ -177,11 +177,16 @@ impl Expected<'_> {
         let rounds = || self.tried.iter().filter(|tried| tried.stage == Stage::Rounds);
         let crashed = rounds().filter(|tried| tried.had(Harm::Crash)).count();
         let has_most_results = self.sum(|_| 1) > 0 && (crashed == 0 || 2 * crashed < rounds().count());
+        // A search that misses its objective at once has too few trials for a gate against a baseline.
+        let mut probes = self.tried.iter().filter(|tried| tried.stage == Stage::Probes);
+        let first_per_s = probes.next().and_then(|tried| tried.rate_per_s);
+        let has_few_trials =
+            self.case.mode == Mode::Capacity && probes.all(|tried| tried.rate_per_s <= first_per_s);
         self.case.gate.is_none_or(|gate| match gate {
             Gate::NoneLost => self.sum(|it| it.delivery.lost) == 0 && !self.is_unverified(),
             Gate::NoneDuplicated => self.sum(|it| it.delivery.duplicated) == 0 && !self.is_unverified(),
             Gate::NoneRejected => self.rejected() == 0 && !self.suffered(Harm::Crash),
-            Gate::Latency(slower) => has_most_results && slower < 1.5 && !self.refuses_own_load(),
+            Gate::Latency(slower) => has_most_results && !has_few_trials && slower < 1.5 && !self.refuses_own_load(),
             Gate::Outage => has_most_results && self.truth.outage_s != FOR_EVER,
         })
     }

@@ -12,9 +12,9 @@ const SOURCE: &str = "reports/crates/model/src";
 fn of_a_phase() -> String {
     let declared = members(&source(SOURCE, &["metric.rs"]), "metrics!");
     assert_eq!(declared.len(), Metric::all().count());
-    let mut keys = IndexMap::<String, Vec<&str>>::new();
+    let mut keys = IndexMap::<String, Vec<String>>::new();
     for (metric, member) in Metric::all().zip(declared) {
-        keys.entry(member.comment).or_default().push(metric.key());
+        keys.entry(member.comment).or_default().push(metric.key().into_owned());
     }
     let mut rows = String::new();
     for (meaning, mut keys) in keys {
@@ -46,7 +46,7 @@ fn the_reference_explains_every_metric() {
 
 ## In gates and objectives
 
-You may leave out the ending `_us`, as in `response_p99 < 5ms`. A time is written as in a profile, like `1.5s` or `1m30s`, but minutes alone are `min`. A number without a unit is in that of the ending. A percentile alone, like `p99.9` or `max`, is end to end for a queue or a service, and
+You may leave out the ending `_us`, as in `response_p99 < 5ms`. A time is written as in a profile, like `1.5s` or `1m30s`, but minutes alone are `min`. A number without a unit is in that of the ending, and a share is from 0 to 1 or has a `%`. Response time and end-to-end latency also have the `mean`, and any percentile with up to four decimals, like `response_p99.95`. One of these alone, like `p99.5`, `mean` or `max`, is end to end for a queue or a service, and
 the response time for a store. k6's `p(95)<500` works too, in milliseconds. The gate `kept_up == 1` asks that a system [keeps up](../method.md#keeping-up).
 
 | metric | meaning |

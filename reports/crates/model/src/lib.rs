@@ -19,6 +19,7 @@ mod phase;
 pub mod recovery;
 pub mod segments;
 pub mod spelling;
+mod statistic;
 mod subject;
 pub mod text;
 mod trial;
@@ -30,6 +31,7 @@ pub use keeping_up::{
 pub use metric::{Direction, Metric, Unit};
 pub use phase::*;
 pub use queuebench_numerics::histograms;
+pub use statistic::Statistic;
 pub use subject::*;
 pub use trial::*;
 

@@ -1,9 +1,9 @@
 //! The metrics of a phase: key, unit, which way is better, and where the value comes from.
 
-use std::str::FromStr;
+use std::{borrow::Cow, str::FromStr};
 
 use crate::{
-    Latencies, Latency, Phase, Provisioner, Trial, Usage, keeping_up,
+    Latencies, Latency, Phase, Provisioner, Statistic, Trial, Until, Usage, keeping_up,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 
@@ -15,25 +15,31 @@ macro_rules! metrics {
         #[non_exhaustive]
         pub enum Metric {
             $($(#[$meaning])* $variant,)*
+            /// The mean or another percentile of a latency. A run has it only if one of its limits names it.
+            Further(Until, Statistic),
         }
 
         impl Metric {
-            /// Every metric, in the order of summaries.
+            /// The metrics that every run has, in the order of summaries.
             pub fn all() -> impl Iterator<Item = Self> {
                 [$(Self::$variant),*].into_iter()
             }
 
             /// The key in the record's summaries and comparisons.
-            pub fn key(self) -> &'static str {
+            pub fn key(self) -> Cow<'static, str> {
                 match self {
-                    $(Self::$variant => $key,)*
+                    $(Self::$variant => $key.into(),)*
+                    Self::Further(Until::Answered, statistic) => format!("response_{statistic}_us").into(),
+                    Self::Further(Until::Consumed, statistic) => format!("end_to_end_{statistic}_us").into(),
                 }
             }
 
             /// In words, for headings and terminals.
-            pub fn title(self) -> &'static str {
+            pub fn title(self) -> Cow<'static, str> {
                 match self {
-                    $(Self::$variant => $title,)*
+                    $(Self::$variant => $title.into(),)*
+                    Self::Further(Until::Answered, statistic) => format!("response {statistic}").into(),
+                    Self::Further(Until::Consumed, statistic) => format!("end to end {statistic}").into(),
                 }
             }
         }
@@ -177,6 +183,7 @@ impl Metric {
             Self::EndToEndMax => latency(&phase.end_to_end_us, |l| l.max),
             Self::ResponseP90 => latency(&phase.response_us, |l| l.p90),
             Self::ResponseMax => latency(&phase.response_us, |l| l.max),
+            Self::Further(_, statistic) => self.latencies(phase)?.lowest(statistic),
             Self::WaitingP50 => latency(&phase.consumers.as_ref()?.waiting_us, |l| l.p50),
             Self::WaitingP99 => latency(&phase.consumers.as_ref()?.waiting_us, |l| l.p99),
             Self::Errors => Some(phase.errors as f64),
@@ -304,7 +311,15 @@ impl FromStr for Metric {
     type Err = ();
 
     fn from_str(key: &str) -> Result<Self, ()> {
-        Self::all().find(|metric| metric.key() == key).ok_or(())
+        if let Some(metric) = Self::all().find(|metric| metric.key() == key) {
+            return Ok(metric);
+        }
+        let name = key.strip_suffix("_us").ok_or(())?;
+        let (until, statistic) = match name.strip_prefix("response_") {
+            Some(statistic) => (Until::Answered, statistic),
+            None => (Until::Consumed, name.strip_prefix("end_to_end_").ok_or(())?),
+        };
+        Ok(Self::from_statistic(until, statistic.parse()?))
     }
 }
 
@@ -319,19 +334,21 @@ const PERCENTILES: [(Metric, Metric); 6] = [
 ];
 
 impl Metric {
+    /// A figure has one name, so `p95.0` is the p95 that every run has.
+    fn from_statistic(until: Until, statistic: Statistic) -> Self {
+        for (end_to_end, response) in PERCENTILES {
+            if response.quantile() == statistic.quantile() {
+                return if until == Until::Consumed { end_to_end } else { response };
+            }
+        }
+        Self::Further(until, statistic)
+    }
+
     /// The lowest value that an end-to-end latency of a watched group may have. [`read`](Self::read) gives the highest.
     pub fn earliest(self, phase: &Phase) -> Option<f64> {
         let earliest =
             phase.watched.map(|watched| watched.earliest_us).filter(|latency| latency.count > 0)?;
-        match self {
-            Self::EndToEndP50 => Some(earliest.p50),
-            Self::EndToEndP90 => Some(earliest.p90),
-            Self::EndToEndP95 => Some(earliest.p95),
-            Self::EndToEndP99 => Some(earliest.p99),
-            Self::EndToEndP999 => Some(earliest.p999),
-            Self::EndToEndMax => Some(earliest.max),
-            _ => None,
-        }
+        if self.is_end_to_end() { Some(Until::lowest_figure(self, &earliest)) } else { None }
     }
 
     /// Whether the true value may be any amount higher than what [`read`](Self::read) returns, because the load ended first.
@@ -359,8 +376,19 @@ impl Metric {
             Self::ResponseP99 | Self::WaitingP99 | Self::ScheduleLagP99 => Some(0.99),
             Self::ResponseP999 => Some(0.999),
             Self::ResponseMax => Some(1.0),
+            Self::Further(_, statistic) => statistic.quantile(),
             _ => None,
         }
+    }
+
+    /// The quantile of a percentile that a trial records only if a limit names it.
+    pub fn further_quantile(self) -> Option<f64> {
+        if matches!(self, Self::Further(..)) { self.quantile() } else { None }
+    }
+
+    /// Whether it is a percentile or the mean of a phase's latencies, which failed messages can put beyond any limit.
+    pub fn is_latency(self) -> bool {
+        self.quantile().is_some() || matches!(self, Self::Further(..))
     }
 
     /// The latencies that it is a percentile of.
@@ -390,12 +418,23 @@ impl Metric {
 
     /// Whether it is a latency from the due time to the acknowledgement.
     pub fn is_response_time(self) -> bool {
-        PERCENTILES.iter().any(|(_, response)| *response == self)
+        self.until_consumed().is_some()
     }
 
     /// For an end-to-end latency, the response time of the same percentile.
     pub fn until_acknowledged(self) -> Option<Self> {
+        if let Self::Further(Until::Consumed, statistic) = self {
+            return Some(Self::Further(Until::Answered, statistic));
+        }
         PERCENTILES.iter().find(|(end_to_end, _)| *end_to_end == self).map(|(_, response)| *response)
+    }
+
+    /// For a response time, the end-to-end latency of the same percentile.
+    fn until_consumed(self) -> Option<Self> {
+        if let Self::Further(Until::Answered, statistic) = self {
+            return Some(Self::Further(Until::Consumed, statistic));
+        }
+        PERCENTILES.iter().find(|(_, response)| *response == self).map(|(end_to_end, _)| *end_to_end)
     }
 
     /// What the metric means for a service, which responds to a message by finishing it.
@@ -403,8 +442,7 @@ impl Metric {
         if self == Self::Throughput {
             return Self::Received;
         }
-        let pair = PERCENTILES.iter().find(|(_, response)| *response == self);
-        pair.map_or(self, |(end_to_end, _)| *end_to_end)
+        self.until_consumed().unwrap_or(self)
     }
 
     /// What the metric means for a store or a cluster. An operation ends with its answer, so its time from end to end is

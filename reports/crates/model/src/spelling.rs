@@ -6,7 +6,7 @@
 use jiff::SpanRelativeTo;
 use jiff::fmt::friendly::SpanParser;
 
-use crate::Metric;
+use crate::{Metric, statistic::DECIMALS_MAX};
 
 /// The nanoseconds in a unit of time, in any case. A day has 24 hours, and months and years have no one length.
 pub fn nanoseconds(unit: &str) -> Option<f64> {
@@ -62,18 +62,20 @@ pub fn metric(name: &str) -> Result<Metric, String> {
         .replace(['(', ')'], "")
         .replace(['-', ' '], "_")
         .replace("e2e", "end_to_end")
-        .replace("p99.9", "p999");
+        .replace("avg", "mean");
     wanted = wanted.replace("maximum", "max").replace("largest_", "").replace("backlog", "lag");
     let is_percentile =
         wanted.strip_prefix('p').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-    if is_percentile || wanted == "max" || wanted == "max_us" {
+    if is_percentile || ["max", "max_us", "mean", "mean_us"].contains(&wanted.as_str()) {
         wanted.insert_str(0, "end_to_end_");
     }
-    let is_named = |metric: &Metric| {
-        metric.key().strip_prefix(&wanted).is_some_and(|unit| ["", "_us", "_per_s", "_bytes"].contains(&unit))
-    };
-    Metric::all().find(is_named).ok_or_else(|| {
-        let known = Metric::all().map(Metric::key).collect::<Vec<_>>().join(", ");
-        format!("there is no metric \"{name}\"; there are {known}")
-    })
+    for unit in ["", "_us", "_per_s", "_bytes"] {
+        if let Ok(metric) = format!("{wanted}{unit}").parse() {
+            return Ok(metric);
+        }
+    }
+    let known = Metric::all().map(Metric::key).collect::<Vec<_>>().join(", ");
+    Err(format!(
+        "there is no metric \"{name}\"; there are the mean, any percentile like p99.5 with up to {DECIMALS_MAX} decimals, {known}"
+    ))
 }

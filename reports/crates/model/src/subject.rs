@@ -207,7 +207,7 @@ impl Subject {
     }
 
     fn summarized(&self, phase: &str, metric: Metric) -> Option<Interval> {
-        self.summary.get(phase)?.get(metric.key()).copied()
+        self.summary.get(phase)?.get(&*metric.key()).copied()
     }
 
     pub fn median(&self, phase: &str, metric: Metric) -> Option<f64> {

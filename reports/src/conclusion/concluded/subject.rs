@@ -17,7 +17,7 @@ use crate::{
         statistics::{self, FailoverFigure, median},
         table::{Figure, Lapse, Row, VerdictTable},
     },
-    histograms::{Histograms, Kind},
+    histograms::{HIGHEST_NS, Histograms, Kind},
     run::{AckPromise, Run, SubjectKind, Tuning},
 };
 
@@ -76,7 +76,7 @@ impl Subject {
             holds: subject.stages.holds.clone(),
             open_search: subject.stages.open_search.clone(),
             evidence_of_stages: subject.stages.evidence.clone(),
-            trials: subject.trials.iter().map(|trial| TrialSeries::from_trial(run, trial)).collect(),
+            trials: subject.trials.iter().map(|trial| TrialSeries::from_trial(run, subject, trial)).collect(),
             run: Arc::clone(run),
             table: Arc::clone(table),
             index,
@@ -154,6 +154,33 @@ impl Subject {
     pub(crate) fn served_share(&self, phase: &str, metric: Metric, served: u64) -> f64 {
         let counts = |round| self.measured().counted(phase).any(|(trial, _)| trial.index == round);
         served as f64 / (served + self.failed_count(phase, metric, counts)).max(1) as f64
+    }
+
+    /// Adds to the histogram of these rounds the messages that failed. Other tools have only numbers, so each gets the
+    /// highest latency that we can record.
+    pub(crate) fn add_failures(
+        &self,
+        histogram: &mut Histogram<u64>,
+        phase: &str,
+        kind: Kind,
+        is_wanted: impl Fn(u32) -> bool,
+    ) {
+        let metric = match kind {
+            Kind::Response => Metric::ResponseP95,
+            Kind::Service => Metric::ServiceP95,
+            Kind::EndToEnd => Metric::EndToEndP95,
+            _ => return,
+        };
+        let mut failed = self.failed_count(phase, metric, &is_wanted);
+        if kind == Kind::Response {
+            // A request that timed out is there already, with the time that it waited.
+            let rounds =
+                statistics::measured_as(self.measured(), phase).filter(|(trial, _)| is_wanted(trial.index));
+            failed = failed.saturating_sub(rounds.map(|(_, phase)| phase.timed_out).sum());
+        }
+        if failed > 0 {
+            histogram.saturating_record_n(HIGHEST_NS, failed);
+        }
     }
 
     pub(crate) fn pooled(&self, histograms: &Histograms, phase: &str, kind: Kind) -> Option<Histogram<u64>> {

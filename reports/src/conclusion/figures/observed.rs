@@ -1,7 +1,7 @@
 //! Reads a figure from one trial, as the range in which its truth lies.
 
 use queuebench_model::{
-    FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Subject, Trial, Unfollowed, Unit, Until,
+    FAILED_SHARE_MAX, Hold, KeepingUp, KeptUp, Metric, Phase, Subject, Trial, Unfollowed, Unit, Until,
 };
 
 use super::{Reading, clock_error_us, failures::Failures, not_measured::not_measured};
@@ -15,6 +15,7 @@ pub(in crate::conclusion) const LACKS_TRIALS: &str =
     "a trial failed or ended early; the run's log.txt says why";
 pub(in crate::conclusion) const FROM_BROKER: &str =
     "it is known from the service's broker alone; name its results with --results";
+const LACKS_PERCENTILE: &str = "the record has only the percentiles around it; run it again with this limit";
 const UNCLEAR_TREND: &str = "its backlog shows no clear trend; make the load longer";
 
 impl Reading {
@@ -66,17 +67,22 @@ impl Observed<'_> {
 
     pub(super) fn read(&self, subject: &Subject, metric: Metric) -> Reading {
         let Self { trial, phase, failures, .. } = *self;
-        let measured = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite());
+        let mut measured = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite());
+        if metric == Metric::Received
+            && let Some(deliveries) =
+                phase.timeline.as_ref().and_then(|timeline| timeline.deliveries.as_ref())
+            && let Some(found) = keeping_up_in_trial(self.run, trial, phase).filter(KeepingUp::fell_behind)
+        {
+            measured = measured.map(|per_s| per_s.min(found.delivered_per_s * deliveries.copies as f64));
+        }
         let mut reading =
             measured.map_or_else(|| not_measured(subject, trial, phase, metric), Reading::exact);
-        if let Some(quantile) = metric.quantile() {
-            self.count_failures(&mut reading, metric, quantile);
-        }
+        self.count_failures(&mut reading, metric);
         let Some(value) = reading.value else { return reading };
         let doubt = format!("{}; mend that, or allow it with a limit on error_share", self.failed());
         let open = (failures.unanswered + failures.unsent) as f64;
         match metric {
-            _ if metric.quantile().is_some() => self.add_doubts_of_latency(&mut reading, metric),
+            _ if metric.is_latency() => self.add_doubts_of_latency(&mut reading, metric),
             _ if metric.outlasts_load(trial, phase) => {
                 reading.raise(f64::INFINITY);
                 let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
@@ -130,7 +136,7 @@ impl Observed<'_> {
     }
 
     /// A failed message is slower than all others, so a percentile of all messages is a higher one of those that were served.
-    fn count_failures(&self, reading: &mut Reading, metric: Metric, quantile: f64) {
+    fn count_failures(&self, reading: &mut Reading, metric: Metric) {
         let Self { phase, failures, .. } = *self;
         let Some(latencies) = metric.latencies(phase) else { return };
         // Some latencies end before a message can fail. A request that timed out has one, of the time that it waited.
@@ -142,20 +148,28 @@ impl Observed<'_> {
         };
         reading.left_out = failures.left_out;
         let served = latencies.count().saturating_sub(timed_out);
+        let range_with = |failed: u64| match metric {
+            Metric::Further(_, statistic) => latencies.range(statistic, served, failed),
+            _ => latencies.at(metric.quantile().unwrap_or(1.0), served, failed),
+        };
         if failed > failures.unproven {
-            let [lowest, highest] = latencies.at(quantile, served, failed - failures.unproven);
+            let [lowest, highest] = range_with(failed - failures.unproven);
             reading.raise(lowest);
             reading.widen(
                 highest,
                 "the record has too few percentiles to count its failed messages; run it again",
             );
+        } else if let Metric::Further(_, statistic) = metric
+            && latencies.count() > 0
+        {
+            reading.widen(latencies.range(statistic, latencies.count(), 0)[1], LACKS_PERCENTILE);
         }
         if failures.unproven > 0 && failed > 0 {
             let doubt = format!(
                 "{}, which queuebench may have caused; mend the cause that the summary names",
                 self.failed()
             );
-            reading.widen(latencies.at(quantile, served, failed)[1], &doubt);
+            reading.widen(range_with(failed)[1], &doubt);
         }
     }
 
@@ -176,7 +190,11 @@ impl Observed<'_> {
 
     /// A group or a topic that stands out must meet a limit by itself. Those that are alike are judged together.
     pub(in crate::conclusion) fn raise_to_worst_part(&self, reading: &mut Reading, metric: Metric) {
-        let Some(quantile) = metric.quantile() else { return };
+        if !metric.is_latency() {
+            return;
+        }
+        // The mean has failed with a single message, as the maximum has.
+        let quantile = metric.quantile().unwrap_or(1.0);
         let counts_failures = self.failures.refused + self.failures.unanswered > 0;
         if counts_failures
             && Until::for_metric(metric).is_some()
@@ -191,12 +209,14 @@ impl Observed<'_> {
                 Some(format!("{name} failed {} of its {} messages", count(part.failed), count(sent)));
         }
         let Some((breakdown, part)) = parts::worst(self.phase, metric) else { return };
-        let figure_us = Until::percentile(metric, &part.latency_us);
+        let [figure_us, highest_us] = Until::figure_range(metric, &part.latency_us);
         if figure_us > reading.range[0] {
             reading.raise(figure_us);
             reading.harm =
                 Some(format!("that is the figure of {}, which stands out", parts::name(breakdown, part)));
         }
+        let name = parts::name(breakdown, part);
+        reading.widen(highest_us, &format!("{name} stands out, and has no such percentile; limit the next higher of p90, p95, p99 and p99.9"));
     }
 
     fn add_doubts_of_latency(&self, reading: &mut Reading, metric: Metric) {
@@ -237,14 +257,11 @@ impl Observed<'_> {
 
     /// A service that commits seldom has finished more than its broker shows when the phase ends.
     fn add_work_under_way(&self, reading: &mut Reading) {
-        let Self { phase, failures, .. } = *self;
-        let finished = (phase.end_to_end_us.count + failures.left_out).min(phase.acknowledged());
+        let phase = self.phase;
+        let finished = phase.end_to_end_us.count.min(phase.acknowledged());
         let all_per_s = phase.achieved_per_s * finished as f64 / phase.acknowledged().max(1) as f64;
         match self.kept_up() {
-            Some(KeptUp::Yes) => {
-                reading.raise(all_per_s);
-                reading.left_out = finished.saturating_sub(phase.end_to_end_us.count);
-            }
+            Some(KeptUp::Yes) => reading.raise(all_per_s),
             Some(KeptUp::NotDecided) => reading.widen(all_per_s, UNCLEAR_TREND),
             _ => {}
         }

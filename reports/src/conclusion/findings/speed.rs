@@ -28,7 +28,7 @@ pub(super) fn fell_behind(run: &Run, table: &VerdictTable) -> Vec<Finding> {
             };
             all.push(Finding {
                 stage: Some(Stage::Rounds),
-                metric: Some(metric.key().to_owned()),
+                metric: Some(metric.key().into_owned()),
                 value: subject.median(&phase, metric),
                 cause: Some(format!("{what} less than was offered in {phase}")),
                 ..Finding::new(FindingKind::FellBehind, run, Some(subject))
@@ -53,7 +53,7 @@ pub(super) fn lapses_in_holds(run: &Run, table: &VerdictTable) -> Vec<Finding> {
             if hold.offered_per_s.is_some() { latency_metric(run, phase) } else { rate_metric(run, phase) };
         all.push(Finding {
             stage: Some(Stage::Holds),
-            metric: Some(metric.key().to_owned()),
+            metric: Some(metric.key().into_owned()),
             value: hold.figure(metric),
             cause: cause.map(str::to_owned),
             ..Finding::new(kind, run, Some(subject))

@@ -210,7 +210,7 @@ fn a_gate_finds_another_version_in_its_baseline_unless_there_are_two() {
 
 #[test]
 fn a_gate_that_passes_for_want_of_proof_says_so() {
-    for trials in [1, 3] {
+    for trials in [3, 5] {
         let baseline = nats(trials, |_| ());
         let mut run = baseline.clone();
         judge("nats.steady-2k.response_p95_us <= 1.001x baseline", &mut run, Some(&baseline));

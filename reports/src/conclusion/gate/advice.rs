@@ -9,7 +9,7 @@ use super::Gate;
 use crate::{
     conclusion::limit::{FEW_TRIALS_FACTOR, Measure},
     run::Run,
-    text::{plural, significant},
+    text::plural,
 };
 
 /// Why a limit that only a bad figure meets is probably a slip.
@@ -40,32 +40,38 @@ impl Gate {
         wrong_way(&self.text, measure, self.operator, limit)
     }
 
-    /// A warning if it cannot decide against this baseline. `trials` are those of the run, and `None` if it adds trials as
-    /// needed.
+    /// A warning if the baseline knows its figure only as a range.
+    pub fn may_not_decide(&self, baseline: &Run) -> Option<String> {
+        let metric = self.metric().filter(|_| self.needs_baseline())?;
+        if baseline.phases().all(|phase| metric.earliest(phase).is_none()) {
+            return None;
+        }
+        Some(format!(
+            "`{self}` may be inconclusive, as the baseline's latency is known from the service's broker alone; give --results in both runs"
+        ))
+    }
+
+    /// Why even an unchanged system would not pass it against this baseline. `trials` are those of the run, and `None` if it
+    /// adds trials as needed.
     pub fn cannot_decide(&self, baseline: &Run, trials: Option<usize>) -> Option<String> {
-        let (Limit::Baseline(times), Some(metric)) = (self.limit, self.metric()) else { return None };
-        let text = &self.text;
-        let measured = || baseline.subjects.iter().filter(|subject| !subject.trials.is_empty());
-        let Some(of_baseline) = measured().map(|subject| subject.trials.len()).min() else {
+        let (Limit::Baseline(times), Target::Phase(..)) = (self.limit, &self.target) else { return None };
+        let measured = baseline.subjects.iter().filter(|subject| !subject.trials.is_empty());
+        let Some(of_baseline) = measured.map(|subject| subject.trials.len()).min() else {
             return Some(format!(
-                "`{text}` will be inconclusive, as the baseline measured nothing; measure it again"
+                "`{self}` cannot be decided, as the baseline measured nothing; measure it again"
             ));
         };
-        if baseline.phases().any(|phase| metric.earliest(phase).is_some()) {
-            return Some(format!(
-                "`{text}` may be inconclusive, as the baseline's latency is known from the service's broker alone; give --results in both runs"
-            ));
+        let unchanged = [1.0 / FEW_TRIALS_FACTOR, FEW_TRIALS_FACTOR];
+        if self.is_allowance() || self.operator.must_hold(unchanged, times) {
+            return None;
         }
         let few = match trials {
-            _ if self.is_allowance() => return None,
             Some(own) if own < TRIALS_MIN => format!("this run has {}", plural(own, "trial")),
             _ if of_baseline < TRIALS_MIN => format!("the baseline has {}", plural(of_baseline, "trial")),
             _ => return None,
         };
-        let [low, high] =
-            [times / FEW_TRIALS_FACTOR, times * FEW_TRIALS_FACTOR].map(|factor| significant(factor, 2));
         Some(format!(
-            "`{text}` will be inconclusive for any figure from {low} to {high} times the baseline's, as {few}; give both runs --trials {TRIALS_MIN} or more"
+            "`{self}` cannot be decided, as {few}, and so few may be off by a factor of {FEW_TRIALS_FACTOR}; give both runs --trials {TRIALS_MIN} or more"
         ))
     }
 }

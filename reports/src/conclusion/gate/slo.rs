@@ -22,7 +22,7 @@ impl Slo {
     fn new(text: &str, metric: Metric, operator: Operator, limit: f64) -> Self {
         // The text has the metric's full key however it was typed, so that every output says what is judged.
         let name = text.split(condition::SIGNS).next().unwrap_or_default().trim_end();
-        Self { text: text.replacen(name, metric.key(), 1), metric, operator, limit }
+        Self { text: text.replacen(name, &metric.key(), 1), metric, operator, limit }
     }
 
     /// The metric that the objective limits.
@@ -63,7 +63,7 @@ impl Slo {
 
     /// In words: `response p99 < 5ms`.
     pub fn words(&self) -> String {
-        self.text.replacen(self.metric.key(), self.metric.title(), 1)
+        self.text.replacen(&*self.metric.key(), &self.metric.title(), 1)
     }
 }
 

@@ -128,9 +128,6 @@ fn a_strict_gate_passes_only_on_proof() {
     let baseline = slower(1.0, 3);
     assert!(strict(&baseline, &slower(0.8, 3)).result.holds);
     assert!(!strict(&baseline, &slower(1.5, 3)).to_string().contains("--strict"));
-    assert!(
-        strict(&slower(1.0, 1), &baseline).to_string().ends_with("three or more; --strict fails it for that")
-    );
     let mut run = slower(1.12, 3);
     let line = strict(&baseline, &run);
     assert!(!line.result.holds && line.to_string().ends_with("may decide it; --strict fails it for that"));
@@ -175,8 +172,8 @@ fn the_comparison_page_says_the_same_as_the_gate() {
 fn one_trial_decides_only_large_differences() {
     let (baseline, run) = (slower(1.0, 1), slower(1.5, 1));
     let outcome = |gate: &str| against(&baseline, &run, gate).outcome;
-    assert_eq!(outcome(NO_SLOWER), LimitOutcome::Tolerated);
-    assert!(against(&baseline, &run, NO_SLOWER).to_string().starts_with("? "));
+    assert_eq!(outcome(NO_SLOWER), LimitOutcome::Inconclusive);
+    assert!(against(&baseline, &run, NO_SLOWER).to_string().contains("give both runs three or more"));
     assert_eq!(outcome("nats.steady-2k.response_p95_us > 1000x baseline"), LimitOutcome::Failed);
     assert_eq!(outcome("nats.steady-2k.response_p95_us < 1000x baseline"), LimitOutcome::Passed);
 }
@@ -258,9 +255,9 @@ fn an_error_names_the_column_and_the_valid_values() {
     let (column, expected) = parse_error("  kafka < 5ms");
     assert_eq!((column, expected.ends_with("write kafka.steady.p95")), (3, true));
     assert!(parse_error("kafka.p95 < 5ms").1.ends_with("for instance kafka.steady.p95 or p95"));
-    let (column, expected) = parse_error("kafka.steady.p97 < 5ms");
+    let (column, expected) = parse_error("kafka.steady.p970 < 5ms");
     assert_eq!(
-        (column, expected.starts_with("there is no metric \"p97\"; there are throughput_per_s")),
+        (column, expected.starts_with("there is no metric \"p970\"; there are the mean, any percentile")),
         (14, true)
     );
     assert_eq!(
@@ -343,7 +340,7 @@ fn gates_and_objectives_take_what_people_type() {
     }
     assert_eq!("p99 < 100ms".parse::<Slo>().unwrap().words(), "end to end p99 < 100ms");
     for metric in Metric::all() {
-        assert_eq!(queuebench_model::spelling::metric(metric.key()), Ok(metric));
+        assert_eq!(queuebench_model::spelling::metric(&metric.key()), Ok(metric));
     }
 }
 

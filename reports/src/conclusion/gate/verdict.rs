@@ -137,7 +137,7 @@ impl GateVerdict {
             gate: gate.text.clone(),
             subject: subject.name.clone(),
             phase: phase.to_owned(),
-            metric: measure.key().to_owned(),
+            metric: measure.key(),
             value: verdict.reading.value.filter(shows_outcome),
             limit,
             holds: verdict.outcome <= worst_that_holds,

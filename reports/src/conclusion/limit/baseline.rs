@@ -197,8 +197,10 @@ impl Judge<'_> {
                 judge_ratio(operator, times, compared, by_clocks, own.range[1] / before.value);
             verdict.outcome = outcome;
             let is_open = outcome == LimitOutcome::Tolerated && ratio.ci95.is_some();
-            if outcome == LimitOutcome::Tolerated {
-                verdict = verdict.in_doubt(outcome, if is_open { OPEN } else { TOO_FEW });
+            if is_open {
+                verdict = verdict.in_doubt(outcome, OPEN);
+            } else if outcome == LimitOutcome::Tolerated {
+                verdict = verdict.in_doubt(LimitOutcome::Inconclusive, TOO_FEW);
             }
             let ratio = if outcome == LimitOutcome::Inconclusive { None } else { Some(ratio) };
             return BaselineVerdict { verdict, ratio, is_open };

@@ -45,11 +45,11 @@ impl Judge<'_> {
         // We always send a little late. That explains a miss only if the other trials show that we can do better.
         let (Measure::Metric(metric), Some((_, phase))) = (measure, sample.trial()) else { return None };
         Until::for_metric(metric)?;
-        let lag_us = Until::percentile(metric, &phase.schedule_lag_us);
+        let lag_us = Until::lowest_figure(metric, &phase.schedule_lag_us);
         let lags_us = self
             .subject
             .counted(&phase.name)
-            .map(|(_, other)| Until::percentile(metric, &other.schedule_lag_us));
+            .map(|(_, other)| Until::lowest_figure(metric, &other.schedule_lag_us));
         let least_lag_us = lags_us.fold(lag_us, f64::min);
         let is_explained = phase.blocked == 0 && sample.reading.range[0] - (lag_us - least_lag_us) <= limit;
         is_explained.then_some(SENT_LATE)

@@ -15,11 +15,11 @@ pub(crate) enum Measure {
 }
 
 impl Measure {
-    pub(crate) fn key(self) -> &'static str {
+    pub(crate) fn key(self) -> String {
         match self {
-            Self::Metric(metric) => metric.key(),
-            Self::KeptUp => KEPT_UP,
-            Self::Count(count) => count.key(),
+            Self::Metric(metric) => metric.key().into_owned(),
+            Self::KeptUp => KEPT_UP.to_owned(),
+            Self::Count(count) => count.key().to_owned(),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::{
 };
 use world::{Fate, Kind, Story, run};
 
+mod figures;
 mod laws;
 mod world;
 
@@ -421,20 +422,17 @@ fn a_run_is_told_which_limits_point_the_wrong_way_or_cannot_decide() {
     let gate = parsed("p95 <= 1.2x baseline");
     let three = run(Kind::Service, &[healthy(), healthy(), healthy()], None);
     assert!(
-        gate.cannot_decide(&three, Some(1))
-            .unwrap()
-            .contains("from 0.30 to 4.8 times the baseline's, as this run has 1 trial")
+        gate.cannot_decide(&three, Some(1)).unwrap().contains("cannot be decided, as this run has 1 trial")
     );
     assert!(
         gate.cannot_decide(&one(Kind::Service, healthy()), None)
             .unwrap()
             .contains("the baseline has 1 trial")
     );
-    assert!(
-        gate.cannot_decide(&one(Kind::WatchedService, healthy()), Some(3)).unwrap().contains("--results")
-    );
+    assert!(gate.may_not_decide(&one(Kind::WatchedService, healthy())).unwrap().contains("--results"));
     assert_eq!(gate.cannot_decide(&three, Some(3)), None);
     assert_eq!(parsed("errors <= 1x baseline").cannot_decide(&three, Some(1)), None);
+    assert_eq!(parsed("p95 <= 5x baseline").cannot_decide(&three, Some(1)), None);
 }
 
 #[test]

@@ -28,12 +28,12 @@ fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
     let reader = Figures::new(hold, subject);
     let mut figures = IndexMap::new();
     let mut failed = Vec::new();
-    for metric in Metric::all() {
+    for metric in hold.metrics(subject) {
         match reader.value(trial, phase, metric) {
             Some(value) if is_whole && value.is_finite() => {
-                figures.insert(metric.key().to_owned(), value);
+                figures.insert(metric.key().into_owned(), value);
             }
-            Some(_) if is_whole => failed.push(metric.key().to_owned()),
+            Some(_) if is_whole => failed.push(metric.key().into_owned()),
             _ => {}
         }
     }

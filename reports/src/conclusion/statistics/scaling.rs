@@ -321,7 +321,7 @@ mod tests {
             let points: Vec<_> = [1, 2].into_iter().zip(rates).map(point).collect();
             let (backend, phase) = ("nats".to_owned(), "full".to_owned());
             let comparison = Comparison {
-                metric: Metric::Throughput.key().to_owned(),
+                metric: Metric::Throughput.key().into_owned(),
                 phase: phase.clone(),
                 a: "x2".to_owned(),
                 b: "x1".to_owned(),

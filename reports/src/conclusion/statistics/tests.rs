@@ -98,7 +98,7 @@ fn a_latency_that_leaves_out_rejected_messages_wins_in_no_comparison() {
     let is_of_p95 = |metric: &str| metric.contains("p95");
     assert!(!run.comparisons.iter().any(|pair| pair.b == "kafka" && is_of_p95(&pair.metric)));
     let changes = crate::entry::compare_runs(&sound, &run);
-    assert!(!changes.iter().any(|change| change.subject == "kafka" && is_of_p95(change.metric.key())));
+    assert!(!changes.iter().any(|change| change.subject == "kafka" && is_of_p95(&change.metric.key())));
     let compared = crate::comparison::markdown_with_baseline(&run, &sound);
     assert!(compared.contains("kafka fails too much of the load"), "{compared}");
 

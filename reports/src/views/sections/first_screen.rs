@@ -140,11 +140,8 @@ impl Sections<'_> {
                 axis: Axis::for_values(values.chain(limit).map(|value| value / factor)),
                 tick,
             };
-            let noun = if metric == Metric::Received {
-                noun(metric).to_owned()
-            } else {
-                self.run.counted.metric(metric)
-            };
+            let noun =
+                if metric == Metric::Received { noun(metric) } else { self.run.counted.metric(metric) };
             let title = format!("{} {}", capitalized(&noun), figures.load);
             let caption = if limit.is_some() { title.clone() } else { with_direction(&title, metric) };
             let id = format!("chart-{id}-{}", charts.len());

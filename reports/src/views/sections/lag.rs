@@ -66,6 +66,7 @@ impl Sections<'_> {
         if self.services().any(|service| service.figures.has_gap || service.figures.may_be_done) {
             text.push("The run did not see all that was done, so the true lag may be lower.");
         }
+        text.extend(super::over_time::note_on_failed_p95(&trials));
         if shown.iter().any(|one| one.subject.trials.len() > 1) {
             text.push("Each service's trial with the median p95, or one with an outage or in which messages went wrong.");
         }

@@ -108,11 +108,12 @@ impl Sections<'_> {
             Some(trials) if trials > 1 => " Each system's trial with the median p95 is shown.",
             _ => "",
         };
+        let gaps = note_on_failed_p95(&shown).map_or(String::new(), |note| format!(" {note}"));
         section(
             "time",
             "Latency",
             &format!(
-                "{lines}, in windows of {} s, all on one scale. Grey bands do not count.{which}",
+                "{lines}, in windows of {} s, all on one scale. Grey bands do not count.{which}{gaps}",
                 trimmed(window)
             ),
             self.multiples(),
@@ -272,6 +273,15 @@ impl Theme<'_> {
             or_dash(figure(window).map(|value| significant(value / self.factor, 3)))
         };
         [trimmed(window.start_s)].into_iter().chain(self.columns.iter().map(cell)).collect()
+    }
+}
+
+/// Says why a line of the p95 has gaps, if it has failed somewhere in these trials.
+pub(super) fn note_on_failed_p95(shown: &[(&Subject, &TrialSeries)]) -> Option<&'static str> {
+    if shown.iter().any(|(_, trial)| trial.has_failed_p95) {
+        Some("The p95 has a gap wherever it failed, which is when over 5 % of the load did.")
+    } else {
+        None
     }
 }
 

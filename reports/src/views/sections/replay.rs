@@ -71,6 +71,7 @@ impl Sections<'_> {
             };
             text.push(format!("Each system's trial with the median p95{choice}."));
         }
+        text.extend(super::over_time::note_on_failed_p95(&shown).map(str::to_owned));
         if plot.lines.iter().any(|line| line.backlog.is_some()) {
             text.push("A coloured area is the load that had to wait.".to_owned());
         }

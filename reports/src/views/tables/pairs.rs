@@ -53,7 +53,7 @@ pub(crate) fn pairs(run: &Concluded, palette: &Palette) -> Pairs {
     let heads = columns
         .iter()
         .map(|(metric, phase)| Heading {
-            title: capitalized(run.counted.heading(*metric)),
+            title: capitalized(&run.counted.heading(*metric)),
             unit: match metric {
                 Metric::CpuPerMessage => "whole trial".to_owned(),
                 _ => short_load(run, phase),

@@ -28,7 +28,8 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
 fn wait(DecidingWait { subject, metric, rate_per_s, figure_us, wait }: &DecidingWait) -> String {
     let [ours, whole] = [wait.us, *figure_us].map(|us| Scale::alone(Unit::Microseconds, us));
     let at = rate_per_s.map(|per_s| format!(" at {}/s", rate(per_s))).unwrap_or_default();
-    let percentile = metric.title().rsplit(' ').next().unwrap_or_default();
+    let title = metric.title();
+    let percentile = title.rsplit(' ').next().unwrap_or_default();
     let part = format!("{ours} of the {percentile} of {subject} ({whole}{at})");
     match wait.cause {
         WaitCause::Restart => {

@@ -4,21 +4,21 @@ use queuebench_model::{Direction, Metric};
 
 use crate::run::Counted;
 
-pub(crate) fn noun(metric: Metric) -> &'static str {
+pub(crate) fn noun(metric: Metric) -> String {
     match metric {
-        Metric::Received => "delivered throughput",
-        Metric::EndToEndP95 => "end-to-end p95",
-        _ => metric.title(),
+        Metric::Received => "delivered throughput".to_owned(),
+        Metric::EndToEndP95 => "end-to-end p95".to_owned(),
+        _ => metric.title().into_owned(),
     }
 }
 
 /// A plain `p95` or `throughput` is what a consumer or a store's client gets. Figures that end at the producer say so.
-pub(crate) fn short_noun(metric: Metric, counted: Counted) -> &'static str {
+pub(crate) fn short_noun(metric: Metric, counted: Counted) -> String {
     match (metric, counted) {
-        (Metric::EndToEndP95, _) | (Metric::ResponseP95, Counted::Operations) => "p95",
-        (Metric::Received, _) | (Metric::Throughput, Counted::Operations) => "throughput",
-        (Metric::Throughput, Counted::Messages) => "acked throughput",
-        _ => metric.title(),
+        (Metric::EndToEndP95, _) | (Metric::ResponseP95, Counted::Operations) => "p95".to_owned(),
+        (Metric::Received, _) | (Metric::Throughput, Counted::Operations) => "throughput".to_owned(),
+        (Metric::Throughput, Counted::Messages) => "acked throughput".to_owned(),
+        _ => metric.title().into_owned(),
     }
 }
 

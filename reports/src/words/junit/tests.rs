@@ -67,8 +67,8 @@ fn a_failed_gate_is_a_failure_with_the_line_of_the_terminal() {
 
 #[test]
 fn a_gate_that_is_not_decided_is_skipped() {
-    let brief = run(|run| run.subjects.iter_mut().for_each(|subject| subject.trials.truncate(1)));
-    let gate = "nats.steady-2k.p95 <= 1.1x baseline";
+    let brief = run(|run| run.subjects.iter_mut().for_each(|subject| subject.trials.truncate(3)));
+    let gate = "nats.steady-2k.p95 <= 1.001x baseline";
     let run = with_gate(brief.clone(), gate, Some(&brief));
     assert_only(&run, Status::Skipped, &format!("nats in steady-2k: {gate}"), "? nats");
 }

@@ -27,9 +27,10 @@ fn when_held(subject: &Subject, metric: Metric) -> Option<String> {
 
 impl Objective {
     pub(crate) fn table(&self, run: &Concluded) -> SummaryTable {
+        let titles = Vec::from_iter(self.conditions.iter().map(|condition| condition.metric().title()));
         let mut head = vec!["system", "objective"];
-        for condition in &self.conditions {
-            head.push(condition.metric().title());
+        for title in &titles {
+            head.push(title);
             head.extend(hold::held(run).map(|_| "soak test"));
         }
         head.push("headroom");
@@ -91,11 +92,8 @@ impl Objective {
             row.push(match worst.as_ref().and_then(|worst| Some((worst.judged.as_ref()?, &worst.phase))) {
                 Some((judged, phase)) => {
                     let words = Reading { place: None, ..judged.clone() }.words(Some(metric.unit()));
-                    let figure = if judged.has_failed() && metric.quantile().is_some() {
-                        FAILED.to_owned()
-                    } else {
-                        words
-                    };
+                    let figure =
+                        if judged.has_failed() && metric.is_latency() { FAILED.to_owned() } else { words };
                     let in_phase = (*phase != self.phase).then(|| format!("in {phase}"));
                     (figure, judged.place.clone().or(in_phase).unwrap_or_default())
                 }

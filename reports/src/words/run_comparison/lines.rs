@@ -246,7 +246,7 @@ impl<'c> Pair<'c> {
     fn also_worse(&self, subject: &SubjectChanges<'_>) -> Option<String> {
         let name = |(metric, phase): &(Metric, String)| match metric {
             // These are of a whole trial, and so repeat in every phase.
-            Metric::CpuPerMessage | Metric::RssPeak => metric.title().to_owned(),
+            Metric::CpuPerMessage | Metric::RssPeak => metric.title().into_owned(),
             _ => format!("{} in {phase}", metric.title()),
         };
         let names: Vec<String> = subject.also_worse.iter().map(name).collect();

@@ -151,7 +151,7 @@ fn change(figure: &MainChange) -> (State, String) {
 pub(super) fn figure_name(figure: &MainChange, counted: Counted) -> String {
     let noun = short_noun(figure.metric, counted);
     let [before, after] = &figure.loads;
-    if before == after { format!("{noun} {}", brief(after)) } else { noun.to_owned() }
+    if before == after { format!("{noun} {}", brief(after)) } else { noun }
 }
 
 pub(super) fn brief(load: &str) -> String {

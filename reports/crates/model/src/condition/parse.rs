@@ -113,8 +113,11 @@ fn condition<T>(
 type SyntaxError = (usize, String);
 
 fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
-    // The dot of `p99.9` separates nothing.
-    let without_decimal = path.strip_suffix(".9").or(path.strip_suffix(".9)")).unwrap_or(path);
+    // No metric begins with a digit, so the dot of `p99.9` separates nothing.
+    let without_decimal = match path.rsplit_once('.') {
+        Some((before, decimals)) if decimals.starts_with(|c: char| c.is_ascii_digit()) => before,
+        _ => path,
+    };
     let Some((pair, _)) = without_decimal.rsplit_once('.') else {
         return target_of_all(path);
     };
@@ -193,6 +196,12 @@ fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
         Unit::Share => None,
     };
     match value {
+        // No share is above the whole, so such a limit would hold whatever happens.
+        Some(share) if unit == Unit::Share && share > 1.0 => {
+            let advice =
+                if number <= 100.0 { format!("; for {number} %, write {number}%") } else { String::new() };
+            Err((0, format!("expected a share from 0 to 1, or from 0% to 100%{advice}")))
+        }
         Some(value) => Ok(Limit::Value(value)),
         None => {
             Err((word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit))))

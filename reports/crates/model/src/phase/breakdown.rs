@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Latency, Metric, Phase};
+use crate::{Latencies, Latency, Metric, Phase};
 
 /// Where the latencies end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Until {
     Answered,
@@ -82,15 +82,23 @@ impl Until {
         }
     }
 
-    /// The percentile of `latency` that such a metric names.
-    pub fn percentile(metric: Metric, latency: &Latency) -> f64 {
+    /// The figure of `latency` that such a metric names. For a percentile that it lacks, that is the next lower one.
+    pub fn lowest_figure(metric: Metric, latency: &Latency) -> f64 {
+        Self::figure_range(metric, latency)[0]
+    }
+
+    /// The lowest and the highest value that this figure may have.
+    pub fn figure_range(metric: Metric, latency: &Latency) -> [f64; 2] {
         match metric.for_operations() {
-            Metric::ResponseP50 => latency.p50,
-            Metric::ResponseP90 => latency.p90,
-            Metric::ResponseP95 => latency.p95,
-            Metric::ResponseP99 => latency.p99,
-            Metric::ResponseP999 => latency.p999,
-            _ => latency.max,
+            Metric::ResponseP50 => [latency.p50; 2],
+            Metric::ResponseP90 => [latency.p90; 2],
+            Metric::ResponseP95 => [latency.p95; 2],
+            Metric::ResponseP99 => [latency.p99; 2],
+            Metric::ResponseP999 => [latency.p999; 2],
+            Metric::Further(_, statistic) if latency.count > 0 => {
+                Latencies::new(*latency, &[]).range(statistic, latency.count, 0)
+            }
+            _ => [latency.max; 2],
         }
     }
 }

@@ -97,11 +97,11 @@ pub struct Drift {
 
 impl Hold {
     pub fn figure(&self, metric: Metric) -> Option<f64> {
-        self.figures.get(metric.key()).copied()
+        self.figures.get(&*metric.key()).copied()
     }
 
     pub fn has_failed(&self, metric: Metric) -> bool {
-        self.failed.iter().any(|key| key == metric.key())
+        self.failed.iter().any(|key| *key == metric.key())
     }
 
     /// Whether that figure leaves out the slowest messages.

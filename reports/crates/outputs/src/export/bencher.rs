@@ -10,7 +10,7 @@ const NAME_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct Measurement {
     pub benchmark: String,
-    pub measure: &'static str,
+    pub measure: String,
     pub estimate: Estimate,
 }
 

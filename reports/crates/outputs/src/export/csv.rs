@@ -10,7 +10,7 @@ pub struct Row<'r> {
     pub provisioner: &'static str,
     pub durability: &'static str,
     pub phase: &'r str,
-    pub metric: &'static str,
+    pub metric: String,
     pub estimate: Estimate,
     pub trials: u32,
     /// In a sweep, the value of each key.
@@ -44,7 +44,7 @@ pub fn table<'r>(keys: &[&str], rows: impl Iterator<Item = Row<'r>>) -> csv::Res
             row.provisioner.to_owned(),
             row.durability.to_owned(),
             cell(row.phase),
-            row.metric.to_owned(),
+            row.metric.clone(),
             figure(row.estimate.median),
             bound(0),
             bound(1),

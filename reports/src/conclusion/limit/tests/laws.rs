@@ -1,6 +1,6 @@
 //! Properties that hold for every metric and every kind of subject.
 
-use queuebench_model::{Direction, Metric, Verdict, condition::Operator};
+use queuebench_model::{Direction, Metric, Unit, Verdict, condition::Operator};
 use queuebench_numerics::bootstrap::seed_of;
 
 use super::{
@@ -101,7 +101,8 @@ fn limits(metric: Metric) -> impl Iterator<Item = (Operator, f64)> {
         0.0, 0.02, 0.1, 5.0, 45.0, 49.0, 95.0, 190.0, 199.0, 6e3, 9.6e3, 1.1e4, 1.93e4, 2.5e4, 1.2e5, 5e5,
         1.7e6, 9e6,
     ];
-    limits.into_iter().map(move |limit| (operator, limit))
+    let is_possible = move |limit: &f64| metric.unit() != Unit::Share || *limit <= 1.0;
+    limits.into_iter().filter(is_possible).map(move |limit| (operator, limit))
 }
 
 #[test]

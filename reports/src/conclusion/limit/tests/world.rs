@@ -18,6 +18,8 @@ pub(super) const MESSAGES: usize = 200;
 pub(super) const PER_S: f64 = 50.0;
 const LENGTH_S: f64 = MESSAGES as f64 / PER_S;
 const SLICES: usize = 20;
+/// That of the p97.5, which a trial has only if a limit names it.
+const FURTHER_QUANTILE: f64 = 0.975;
 /// A watched group commits so often.
 const COMMIT_S: f64 = 0.1;
 
@@ -214,7 +216,7 @@ impl Story {
             }),
             _ => None,
         };
-        trial.take_ranks("it", &histograms, groups);
+        trial.take_ranks("it", &histograms, groups, &[FURTHER_QUANTILE]);
         trial
     }
 }

@@ -102,7 +102,11 @@ mod tests {
         });
         sentences(
             Owner { name: "nats", ..Owner::default() },
-            &[TrialSeries::from_trial(&Default::default(), &trial.decode())],
+            &[TrialSeries::from_trial(
+                &Default::default(),
+                &crate::run::Run::decode(&sample::raw(1).0).subjects[1],
+                &trial.decode(),
+            )],
         )
         .unwrap()
     }

@@ -1,0 +1,76 @@
+//! A run does all that the user named, or is refused. Only a built-in list may skip one of its subjects (systems under
+//! test).
+
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
+
+use super::draft::Draft;
+use super::faults;
+use super::point::{Point, Task};
+use super::request::{Kind, Request};
+use super::servers::{ServerOptions, can_have_replicas, has_own_address};
+use super::usage::{FLAGS, Names, Usage};
+
+/// Returns the subjects that the user chose: by name, in a profile of their own, or by the address of a server.
+pub(super) fn named_subjects(request: &Request, draft: &Draft) -> Vec<String> {
+    if request.caller.as_ref().is_some_and(|caller| caller.may_skip) {
+        return Vec::new();
+    }
+    let takes_list_of_profile = matches!(request.kind, Kind::Profile | Kind::Capacity | Kind::Service);
+    let mut named = Vec::new();
+    for subject in &draft.subjects {
+        let is_in_own_profile = takes_list_of_profile
+            && request.has_profile_file()
+            && draft.profile.subjects.contains_key(&subject.name);
+        let mut servers = subject.backend.server_kinds().iter();
+        let has_address =
+            has_own_address(subject) || servers.any(|server| request.servers.sources.is_external(*server));
+        if !request.backends.is_empty() || is_in_own_profile || has_address {
+            named.push(subject.name.clone());
+        }
+    }
+    named
+}
+
+/// Notes in each point the subjects that cannot do all that it asks, so that the run skips them. Refuses the run if one of
+/// them is `named`.
+pub(super) fn leave_out_or_refuse(
+    points: &mut [Point],
+    named: &[String],
+    servers: &ServerOptions,
+    task: &Task,
+) -> Result<(), Usage> {
+    for point in points {
+        for subject in &point.subjects {
+            let obstacle = |names: &Names| obstacle(subject, &point.profile, servers, task, names);
+            let Some(reason) = obstacle(&FLAGS) else { continue };
+            if named.contains(&subject.name) {
+                return Err(Usage::naming(|names| {
+                    let reason = obstacle(names).unwrap_or_default();
+                    format!("{} {reason}; leave it out of {} or the profile", subject.name, names.backends)
+                }));
+            }
+            point.unable.push((subject.name.clone(), reason));
+        }
+    }
+    Ok(())
+}
+
+/// What the subject cannot do, in words that follow its name.
+fn obstacle(
+    subject: &SubjectRequest,
+    profile: &Profile,
+    servers: &ServerOptions,
+    task: &Task,
+    names: &Names,
+) -> Option<String> {
+    if let Some(reason) = subject.obstacle(profile) {
+        return Some(reason);
+    }
+    if let Some(replicas @ 2..) = servers.replicas
+        && !can_have_replicas(subject)
+    {
+        return Some(format!("cannot have the {replicas} replicas of {}", names.replicas));
+    }
+    if task.is_rounds() { faults::obstacle(subject, profile, &servers.sources, names) } else { None }
+}
