@@ -37,16 +37,14 @@ duration = "500ms"
 }
 
 #[test]
-fn a_phase_that_ends_before_its_trace_says_so() {
+fn a_duration_that_cuts_a_trace_is_refused() {
     let csv: String = rows().map(|(n, key)| format!("2026-01-01T00:00:{n:02}Z,{key},note {n}\n")).collect();
     let dir = with_profile(&profile("flights.csv", "csv", "rfc3339").replace("speed = 20.0", "speed = 5.0"));
     std::fs::write(dir.path().join("flights.csv"), format!("at,airport,note\n{csv}")).unwrap();
     for command in [["profiles", "check", "quick.toml"], ["run", "quick.toml", "--dry-run"]] {
-        let run = queuebench(dir.path(), &command);
-        let said = text(&run.stderr) + &text(&run.stdout);
         // At five times the pace, a record is due every 200 ms.
-        let note = "phase once ends after 3 of the trace's 10 messages; all take a `duration` of 2s";
-        assert!(said.contains(note) && !said.contains("phase looped ends"), "{said}");
+        let wants = "`phase[0].duration` ends the phase after 3 of the trace's 10 messages, which take 1980ms";
+        assert_fails(&queuebench(dir.path(), &command), 2, wants);
     }
 }
 
@@ -60,11 +58,17 @@ fn csv_and_json_lines_replay_at_their_own_pace_scaled_and_looped() {
         ("flights.csv", format!("at,airport,note\n{csv}"), "csv", "rfc3339"),
         ("flights.jsonl", lines, "jsonl", "unix-s"),
     ] {
-        let dir = with_profile(&profile(name, format, time));
+        // The first phase has no `duration`, and its length follows the speed that --set gives.
+        let slow = profile(name, format, time).replace("20.0 }\nduration = \"500ms\"", "1.0 }");
+        let dir = with_profile(&slow);
         std::fs::write(dir.path().join(name), content).expect("the file is written");
-        let run = queuebench(dir.path(), &["run", "quick.toml"]);
+        let run = queuebench(dir.path(), &["run", "quick.toml", "--set", "phase.once.rate.speed=20.0"]);
         assert_eq!(run.status.code(), Some(0), "{name}: {}", text(&run.stderr));
+        let summary = text(&run.stdout);
+        assert!(summary.contains("Phase once sent all 10 messages of the trace."), "{summary}");
+        assert!(summary.contains("and repeated the trace's 10."), "{summary}");
         let record = record(dir.path());
+        assert_eq!(record["profile"]["phase"][0]["duration"], "500ms");
         let trial = &record["subjects"][0]["trials"][0];
         let count = |phase: usize| trial["phases"][phase]["response_us"]["count"].as_u64().expect("a count");
         assert_eq!(count(0), 10, "{name}: nine seconds at twenty times the pace, once");

@@ -33,6 +33,7 @@ mod ranking;
 mod replay;
 mod service;
 mod stages;
+mod trace;
 
 pub(crate) use capacity::slo_words;
 pub(crate) use drift::findings as drifts;
@@ -178,6 +179,7 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     all.reply.extend(parts::sentences(run).into_iter().map(Line::from));
     mark_first_look(run, &mut all.reply);
 
+    all.findings.extend(trace::findings(run));
     all.findings.extend(unmeasured(run));
     all.findings.extend(curve::failed_above(run));
     all.findings.extend(stages::findings(run));

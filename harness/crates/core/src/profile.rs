@@ -37,6 +37,7 @@ mod pacing;
 mod payload;
 mod phase;
 mod rate;
+mod replay;
 mod runner_files;
 mod section;
 mod segments;
@@ -268,18 +269,22 @@ impl Profile {
             profile.resolve_paths(folder);
         }
         profile.take_inline_values(path, &text)?;
-        profile.drop_keys_that_trace_lacks(&mut remark)?;
-        Ok(profile)
+        profile.drop_keys_that_trace_lacks(&mut remark);
+        profile.take_lengths_from_trace()?;
+        match validate::first_problem(&profile) {
+            Some(problem) => Err(profile.source.error_of(&profile.name, &problem)),
+            None => Ok(profile),
+        }
     }
 
     /// Turns keys off, and tells `remark` so, if the trace's first record has no field `key`.
     ///
     /// This applies only to a trace that `payload` names by its path alone, where that field's name is our guess. If
     /// the user has named the field in `[workload.trace]`, its absence stays an error.
-    fn drop_keys_that_trace_lacks(&mut self, remark: &mut dyn FnMut(&str)) -> Result<(), ProfileError> {
-        let Some(trace) = &mut self.workload.trace else { return Ok(()) };
+    fn drop_keys_that_trace_lacks(&mut self, remark: &mut dyn FnMut(&str)) {
+        let Some(trace) = &mut self.workload.trace else { return };
         if self.source.has("workload", "trace") || !trace.lacks_key() {
-            return Ok(());
+            return;
         }
         remark(&format!(
             "{} begins without a field `key`, so its messages have no keys",
@@ -287,7 +292,6 @@ impl Profile {
         ));
         trace.key = None;
         self.workload.keys = Keys::None;
-        self.check()
     }
 
     /// Whether each shard observes the results of the messages that it sent itself, which is so in a load on a service.

@@ -177,6 +177,8 @@ pub(super) fn apply(
     for assignment in assignments {
         keys.push(assignment.find_key(profile, subjects)?);
     }
+    // A phase without a `duration` still plays its whole trace after a change of its rate.
+    profile.forget_lengths_from_trace();
     for (key, assignment) in keys.iter().zip(assignments) {
         if let Err(reason) = key.set(&assignment.value, profile, subjects) {
             // `choose_reading` recognises `Unreadable` by its type, and then prefers a more telling error.
@@ -186,7 +188,7 @@ pub(super) fn apply(
             });
         }
     }
-    Ok(())
+    Ok(profile.take_lengths_from_trace()?)
 }
 
 /// Sets keys as `apply` does, but later errors of the profile still name the lines of its file. Use it for the flags

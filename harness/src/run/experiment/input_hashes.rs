@@ -21,6 +21,7 @@ pub(super) fn note(base: &mut Profile, points: &mut [Point]) -> anyhow::Result<(
     note_in(base, &mut known)?;
     for point in points {
         note_in(&mut point.profile, &mut known)?;
+        point.profile.note_length_of_trace()?;
         for input in &point.profile.inputs {
             if !input.is_profile() {
                 add(&mut base.inputs, input);
@@ -51,7 +52,7 @@ fn note_in(profile: &mut Profile, known: &mut Known) -> anyhow::Result<()> {
 /// Adds `input` to `inputs`. Of two parts of one file, the longer one stays.
 fn add(inputs: &mut Vec<InputFile>, input: &InputFile) {
     match inputs.iter_mut().find(|other| other.path == input.path && !other.is_profile()) {
-        Some(other) if other.bytes < input.bytes => other.clone_from(input),
+        Some(other) if other.bytes <= input.bytes => other.clone_from(input),
         Some(_) => {}
         None => inputs.push(input.clone()),
     }

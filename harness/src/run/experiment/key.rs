@@ -166,8 +166,9 @@ impl Key {
         }
         let mut changed: Profile =
             table.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
-        // Keeps what was already read of the file of messages, which the way through TOML has dropped.
+        // Keeps what was already read of the file of messages and of the trace, which the way through TOML has dropped.
         changed.share_outline_of(profile);
+        changed.share_trace_of(profile);
         *profile = changed;
         Ok(())
     }

@@ -80,7 +80,7 @@ fn a_trace_is_replayed_scaled_and_looped() {
     let trace = Trace { keys: vec![Bytes::new()], records: vec![record(0), record(1_000), record(4_000)] };
     let trace = Arc::new(Recording::from(&trace));
     let replay = |speed, repeat, ns| {
-        let shape = RateShape::Trace(TracePace { speed, repeat });
+        let shape = RateShape::Trace(TracePace { speed, repeat, is_partial: false });
         let s = Schedule::new(&shape, Duration::from_nanos(ns), None, Some(&trace), Shard::WHOLE);
         (0..s.slots()).map(|n| s.due_ns(n)).collect::<Vec<_>>()
     };

@@ -71,6 +71,8 @@ pub(crate) struct Source {
     text: Arc<str>,
     /// The trace, once it has been read. Clones of the profile share it.
     pub(super) trace: Arc<OnceLock<CachedTrace>>,
+    /// The indices of the phases that have their `duration` from the trace.
+    pub(super) as_long_as_trace: Vec<usize>,
     /// The cached outline of a service's messages, with their source.
     pub(super) messages: Arc<OnceLock<(MessageSource, Arc<MessageOutline>)>>,
     /// The longest message, kept when the cached trace is dropped.
@@ -84,6 +86,13 @@ pub(super) struct CachedTrace {
     /// Whether each record had to have a timestamp.
     pub(super) needs_times: bool,
     pub(super) recording: Arc<Recording>,
+}
+
+impl CachedTrace {
+    /// Whether reading `source` again would give nothing else.
+    pub(super) fn serves(&self, source: &TraceSource, needs_times: bool) -> bool {
+        self.source == *source && (self.needs_times || !needs_times)
+    }
 }
 
 impl PartialEq for Source {
@@ -104,6 +113,15 @@ impl super::Profile {
 impl Source {
     pub(super) fn new(origin: &str, text: &str) -> Self {
         Self { origin: origin.to_owned(), text: text.into(), ..Self::default() }
+    }
+
+    /// The error for a broken rule, with its line if the text is known. `name` is that of the profile.
+    pub(super) fn error_of(&self, name: &str, problem: &Problem) -> ProfileError {
+        if self.text.is_empty() {
+            ProfileError::from_problem(&format!("profile {name}"), "", problem)
+        } else {
+            ProfileError::from_problem(&self.origin, &self.text, problem)
+        }
     }
 
     /// Whether this is a built-in profile, and not a user's copy of one.
@@ -209,7 +227,6 @@ fn what_to_add(message: &str) -> Option<&'static str> {
         "model" => {
             " (add `model = \"open\"` to send at a rate, or `model = \"closed\"` to send as fast as possible)"
         }
-        "duration" => " (add a line such as `duration = \"10s\"`)",
         "at" => " (add the time from the start of the load, such as `at = \"5s\"`)",
         _ => return None,
     })

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::error::CachedTrace;
 use super::validate::MAX_PRODUCER_KEYS;
-use super::{Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
-use crate::clock;
+use super::{Keys, Payload, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
 use crate::units::Size;
 
 /// Room for the stamp's header, with its name and framing.
@@ -33,23 +32,25 @@ impl Profile {
     ) -> Result<(Size, Option<String>), ProfileError> {
         let trace = self.read_trace(say)?;
         if let Some(trace) = &trace {
-            for phase in &self.phases {
-                if let Some(note) = note_on_unsent_records(phase, trace) {
-                    say(&note);
-                }
+            self.refuse_cut_of(trace)?;
+            for doubt in trace.doubts() {
+                say(doubt);
             }
         }
-        // A load on a service has an outline of its messages. Any other load has payloads.
-        let longest = match self.message_outline()? {
-            Some(messages) => {
-                if let Some(warning) = &messages.warning {
-                    say(&format!("warning: {warning}"));
-                }
-                messages.longest
-            }
-            None => self.longest_payload(trace.as_deref())?,
-        };
-        Ok((longest, trace.map(|trace| trace.summary())))
+        if let Some(messages) = self.message_outline()?
+            && let Some(warning) = &messages.warning
+        {
+            say(&format!("warning: {warning}"));
+        }
+        Ok((self.longest_in_files()?, trace.map(|trace| trace.summary())))
+    }
+
+    /// The length of the longest message. A load on a service has an outline of its messages, and any other has payloads.
+    fn longest_in_files(&self) -> Result<Size, ProfileError> {
+        match self.message_outline()? {
+            Some(messages) => Ok(messages.longest),
+            None => self.longest_payload(self.read_trace(&mut |_| ())?.as_deref()),
+        }
     }
 
     /// The longest message among the payloads of the phases, the users and the workload. Reads their files.
@@ -67,7 +68,7 @@ impl Profile {
     /// only the workload's stated size counts; [`check_files`](Self::check_files) reports that error.
     pub fn longest_message(&self) -> usize {
         // `share_trace` has noted the longest size, so that the trace need not be loaded again here.
-        let in_files = self.source.longest.or_else(|| self.check_files().ok()).unwrap_or(Size(0));
+        let in_files = self.source.longest.or_else(|| self.longest_in_files().ok()).unwrap_or(Size(0));
         let stated = self.workload.payload().size().unwrap_or(Size(0));
         let body_bytes = usize::try_from(in_files.max(stated).0).unwrap_or_default();
         // Some servers count the headers too.
@@ -76,21 +77,17 @@ impl Profile {
     }
 
     /// Returns the profile's recorded trace, or `None` if it has none. The first read is cached for all clones of the
-    /// profile. Reports progress and warnings to `say`.
+    /// profile. Reports progress to `say`.
     pub(crate) fn read_trace(
         &self,
         say: &mut dyn FnMut(&str),
     ) -> Result<Option<Arc<Recording>>, ProfileError> {
         let Some(source) = &self.workload.trace else { return Ok(None) };
-        let needs_times = self.phases.iter().any(|phase| matches!(phase.rate, Some(RateShape::Trace(_))));
-        if let Some(cached) = self.source.trace.get()
-            && cached.source == *source
-            && cached.needs_times == needs_times
-        {
-            return Ok(Some(Arc::clone(&cached.recording)));
-        }
-
-        let recording = Arc::new(Recording::read(source, needs_times, say)?);
+        let needs_times = self.needs_times_of_trace();
+        let recording = match self.source.trace.get() {
+            Some(cached) if cached.serves(source, needs_times) => Arc::clone(&cached.recording),
+            _ => Arc::new(Recording::read(source, needs_times, say)?),
+        };
         let producer_keys = recording.keys.len() as u64 * u64::from(self.workload.all_producers());
         if self.workload.keys == Keys::Trace && producer_keys > MAX_PRODUCER_KEYS {
             return Err(ProfileError::unreadable(
@@ -105,6 +102,34 @@ impl Profile {
             recording: Arc::clone(&recording),
         });
         Ok(Some(recording))
+    }
+
+    fn needs_times_of_trace(&self) -> bool {
+        self.phases.iter().any(|phase| matches!(phase.rate, Some(RateShape::Trace(_))))
+    }
+
+    /// Shares the cached trace with `earlier`, from which this profile was derived, if it is the one that this profile needs.
+    pub fn share_trace_of(&mut self, earlier: &Self) {
+        if let Some(source) = &self.workload.trace
+            && let Some(cached) = earlier.source.trace.get()
+            && cached.serves(source, self.needs_times_of_trace())
+        {
+            self.source.trace = Arc::clone(&earlier.source.trace);
+        }
+    }
+
+    /// Notes in the trace's `[[input]]` how many messages it has, so that the summary can say which part was sent.
+    ///
+    /// # Errors
+    /// When the trace cannot be read.
+    pub fn note_length_of_trace(&mut self) -> Result<(), ProfileError> {
+        let (Some(trace), Some(source)) = (self.read_trace(&mut |_| ())?, &self.workload.trace) else {
+            return Ok(());
+        };
+        if let Some(input) = self.inputs.iter_mut().find(|input| input.path == source.path) {
+            input.messages = Some(trace.len() as u64);
+        }
+        Ok(())
     }
 
     /// Writes the trace to `folder` in a binary form that the trials' processes load without parsing. Points the
@@ -122,7 +147,7 @@ impl Profile {
             ));
         }
         // The longest message is noted while the trace is still cached, for `longest_message`.
-        self.source.longest = self.check_files().ok();
+        self.source.longest = self.longest_in_files().ok();
         self.source.trace = Arc::default();
         if let Some(trace) = &mut self.workload.trace {
             trace.path = path;
@@ -193,20 +218,4 @@ impl Profile {
             subject_table::resolve_server_file(subject, base);
         }
     }
-}
-
-/// Returns a note for the user if `phase` replays the trace but ends before its last record, since the busiest part of
-/// the trace may then never be sent. Returns `None` otherwise.
-fn note_on_unsent_records(phase: &Phase, trace: &Recording) -> Option<String> {
-    let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
-    let sent = trace.due_before(clock::nanos(phase.duration.0), pace.speed);
-    let all = trace.len();
-    if sent >= all {
-        return None;
-    }
-    let name = &phase.name;
-    let whole_s = trace.period_ns(pace.speed).div_ceil(1_000_000_000);
-    Some(format!(
-        "note: phase {name} ends after {sent} of the trace's {all} messages; all take a `duration` of {whole_s}s"
-    ))
 }

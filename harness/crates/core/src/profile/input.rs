@@ -24,6 +24,9 @@ pub struct InputFile {
     pub bytes: u64,
     /// The hash of those bytes. For a folder, it is the hash of its files' hashes.
     pub sha256: String,
+    /// If the file is a trace: how many messages it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub messages: Option<u64>,
     /// If the file is a profile: the keys that have `***` here, and get their values from there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gives: Vec<String>,
@@ -52,6 +55,7 @@ impl InputFile {
             path: path.to_owned(),
             bytes,
             sha256: hex::encode(hash.0.finalize()),
+            messages: None,
             gives: Vec::new(),
         }))
     }
@@ -62,6 +66,7 @@ impl InputFile {
             path: path.to_owned(),
             bytes: text.len() as u64,
             sha256: hex::encode(Sha256::digest(text)),
+            messages: None,
             gives,
         }
     }

@@ -1,5 +1,7 @@
 //! A stretch of a profile with one load model.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Keys, Payload, RateShape, any_case};
@@ -15,7 +17,7 @@ pub struct Phase {
     #[serde(deserialize_with = "any_case::word")]
     pub model: Model,
     /// For an open phase: `"10k/s"`, a ramp `{ from, to }`, `{ steps = […] }`, a spike `{ base, peak, at, lasts }`, or `{
-    /// trace = "own-pace", speed, loop }`. A pause is a phase of its own with `"0/s"`, which only consumes.
+    /// trace = "own-pace", speed, loop, partial }`. A pause is a phase of its own with `"0/s"`, which only consumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<RateShape>,
     /// `constant` (default), or `poisson` for random gaps.
@@ -24,7 +26,8 @@ pub struct Phase {
     /// The most messages in flight. Default 20,000 in an open phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<u32>,
-    /// Required.
+    /// Required, unless the phase plays a trace at its own pace or at a constant rate. It then plays all of it once.
+    #[serde(default = "not_given", skip_serializing_if = "is_not_given")]
     pub duration: Span,
     /// `false` for a warm-up phase. Its messages are still checked for loss.
     #[serde(default = "yes")]
@@ -56,6 +59,19 @@ impl Phase {
     pub fn in_flight(&self) -> u32 {
         self.in_flight.unwrap_or(OPEN_IN_FLIGHT)
     }
+
+    /// Whether its length is still unknown, because it follows from a trace that has not been read.
+    pub(super) fn lacks_duration(&self) -> bool {
+        is_not_given(&self.duration)
+    }
+}
+
+fn not_given() -> Span {
+    Span(Duration::ZERO)
+}
+
+fn is_not_given(duration: &Span) -> bool {
+    duration.0.is_zero()
 }
 
 fn yes() -> bool {

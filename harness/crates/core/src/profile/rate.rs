@@ -44,6 +44,8 @@ pub struct TracePace {
     pub speed: f64,
     /// Whether to loop the trace until the phase ends.
     pub repeat: bool,
+    /// Whether the phase may end before the trace does.
+    pub is_partial: bool,
 }
 
 /// The TOML table of a rate. Its keys must make exactly one of the four forms.
@@ -70,16 +72,18 @@ struct RateTable {
     speed: Option<f64>,
     #[serde(rename = "loop", skip_serializing_if = "Option::is_none")]
     repeat: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial: Option<bool>,
 }
 
 impl RateTable {
     /// Converts the table to the form of rate that its keys describe. Returns `None` if the table mixes forms, or lacks
     /// a key that its form requires.
     fn into_shape(self) -> Option<RateShape> {
-        let Self { from, to, steps, base, peak, at, lasts, trace, speed, repeat } = self;
+        let Self { from, to, steps, base, peak, at, lasts, trace, speed, repeat, partial } = self;
         let is_ramp = from.is_some() || to.is_some();
         let is_spike = base.is_some() || peak.is_some() || at.is_some() || lasts.is_some();
-        let is_trace = trace.is_some() || speed.is_some() || repeat.is_some();
+        let is_trace = trace.is_some() || speed.is_some() || repeat.is_some() || partial.is_some();
         let forms = [is_ramp, steps.is_some(), is_spike, is_trace];
         if forms.into_iter().filter(|&is_used| is_used).count() != 1 {
             return None;
@@ -89,7 +93,7 @@ impl RateTable {
         } else if is_spike {
             Some(RateShape::Spike { base: base?, peak: peak?, at: at?, lasts: lasts? })
         } else if trace.is_some() {
-            Some(RateShape::Trace(TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false) }))
+            Some(RateShape::Trace(TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false), is_partial: partial.unwrap_or(false) }))
         } else {
             steps.map(RateShape::Steps)
         }
@@ -102,7 +106,7 @@ enum OwnPace {
     OwnPace,
 }
 
-const FORMS: &str = "a rate is \"10k/s\", { from, to }, { steps = [..] }, { base, peak, at, lasts } or { trace = \"own-pace\", speed, loop }";
+const FORMS: &str = "a rate is \"10k/s\", { from, to }, { steps = [..] }, { base, peak, at, lasts } or { trace = \"own-pace\", speed, loop, partial }";
 
 impl<'de> Deserialize<'de> for RateShape {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -148,6 +152,8 @@ impl Serialize for RateShape {
                 trace: Some(OwnPace::OwnPace),
                 speed: Some(pace.speed),
                 repeat: Some(pace.repeat),
+                // Without the key, the load equals that of a baseline from before it existed.
+                partial: if pace.is_partial { Some(true) } else { None },
                 ..RateTable::default()
             },
         };

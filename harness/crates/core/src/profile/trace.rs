@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{ProfileError, any_case};
 
 mod csv_rows;
+mod gaps;
 mod json_rows;
 mod key_names;
 mod number;

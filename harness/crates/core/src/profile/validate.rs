@@ -1,5 +1,7 @@
 //! Validates a profile beyond its syntax. Reads no files.
 
+use std::time::Duration;
+
 use queuebench_model::condition;
 
 use super::{Arrivals, Consumers, FaultKind, FaultTarget, Keys, Model, Payload, Phase, Profile, RateShape};
@@ -10,6 +12,13 @@ use crate::units::{Size, Span};
 pub(super) struct Problem {
     pub(super) path: Vec<Step>,
     pub(super) message: String,
+}
+
+impl Problem {
+    /// A problem with the `key` of the phase at `index`.
+    pub(super) fn in_phase(index: usize, key: &str, message: String) -> Self {
+        Self { path: vec![Step::Key("phase".to_owned()), Step::Index(index), Step::Key(key.to_owned())], message }
+    }
 }
 
 /// One step from the document's root to a value.
@@ -28,6 +37,9 @@ pub(super) const MAX_GROUPS: u32 = 64;
 const MAX_PARTITIONS: u32 = 10_000;
 /// The most messages in a phase with Poisson arrivals, whose due times are precomputed at eight bytes each.
 const MAX_LISTED: u32 = 20_000_000;
+
+pub(super) const SHORTEST_PHASE: Duration = Duration::from_millis(10);
+pub(super) const LONGEST_LOAD: Duration = Duration::from_secs(7 * DAY_S);
 
 const DAY_S: u64 = 24 * 3_600;
 
@@ -75,8 +87,12 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
         rules.require((1..=DAY_S).contains(&length.as_secs()), &["hold_highest_rate"], "must be 1s to 24h");
     }
     super::one_sided::check(profile, &mut rules);
-    super::user::check(profile, &mut rules);
-    super::consumer::check(profile, &mut rules);
+    // The rules on times wait until the trace has given each phase its length.
+    let knows_lengths = !profile.phases.iter().any(Phase::lacks_duration);
+    if knows_lengths {
+        super::user::check(profile, &mut rules);
+        super::consumer::check(profile, &mut rules);
+    }
     for (index, gate) in profile.gates.iter().enumerate() {
         if let Err(error) = condition::gate(gate) {
             rules.refuse(&["gates", &index.to_string()], &format!("is not a valid gate: {error}"));
@@ -86,8 +102,10 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
         rules.refuse(&["subjects"], "must have names without control characters");
     }
     rules.require(profile.faults.len() <= 64, &["fault"], "may occur at most 64 times");
-    for index in 0..profile.faults.len() {
-        check_fault(profile, index, &mut rules);
+    if knows_lengths {
+        for index in 0..profile.faults.len() {
+            check_fault(profile, index, &mut rules);
+        }
     }
     rules.first_broken
 }
@@ -215,8 +233,7 @@ fn check_phases(profile: &Profile, rules: &mut Rules) {
     let phases = &profile.phases;
     rules.require(!phases.is_empty(), &["phase"], "needs at least one [[phase]]");
     rules.require(phases.len() <= 64, &["phase"], "may occur at most 64 times");
-    let planned_s = profile.planned_duration().as_secs();
-    rules.require(planned_s <= 7 * DAY_S, &["phase"], "must last at most a week in all");
+    rules.require(profile.planned_duration() <= LONGEST_LOAD, &["phase"], "must last at most a week in all");
     let has_measured = phases.iter().any(|phase| phase.measured);
     rules.require(has_measured, &["phase"], "needs at least one phase with measured = true");
 
@@ -246,11 +263,13 @@ fn check_phase_name(phases: &[Phase], index: usize, rules: &mut Rules) {
 fn check_phase_size(profile: &Profile, index: usize, rules: &mut Rules) {
     let phase = &profile.phases[index];
     let number = index.to_string();
-    rules.require(
-        phase.duration.0.as_millis() >= 10,
-        &["phase", &number, "duration"],
-        "must be at least 10ms",
-    );
+    let path = ["phase", &number, "duration"];
+    if phase.lacks_duration() {
+        let message = "is missing or zero; add a line such as `duration = \"10s\"`";
+        rules.require(profile.can_play_trace_once(phase), &path, message);
+    } else {
+        rules.require(phase.duration.0 >= SHORTEST_PHASE, &path, "must be at least 10ms");
+    }
     if let Some(in_flight) = phase.in_flight {
         let path = ["phase", &number, "in_flight"];
         rules.require((1..=1_000_000).contains(&in_flight), &path, "must be 1 to 1,000,000");

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use jiff::Timestamp;
 
+use super::gaps::{Tick, UsualTimes, is_regular, spread_over, usual_times};
 use super::key_names::{KeyIndex, KeyNames};
 use super::patterns::DateOrder;
 use super::row::{DetectedFormat, Fields, Row};
@@ -41,14 +42,16 @@ pub struct Recording {
     how: String,
     /// The timestamps of the first and last record, if records have any.
     span: Option<(i64, i64)>,
+    /// Why the file may have been misread, for the user.
+    doubts: Vec<String>,
 }
 
 /// Packed, since padding would add a fifth.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
-struct Record {
+pub(super) struct Record {
     /// Time since the first record. While the trace is being read, time since 1970.
-    at_ns: i64,
+    pub(super) at_ns: i64,
     /// Where its body starts, and how long it is.
     start: u32,
     length: u32,
@@ -56,7 +59,7 @@ struct Record {
 }
 
 impl Recording {
-    /// Reads a trace. Records need timestamps only if `needs_times`. Reports progress and warnings to `say`.
+    /// Reads a trace. Records need timestamps only if `needs_times`. Reports progress to `say`.
     pub(crate) fn read(
         source: &TraceSource,
         needs_times: bool,
@@ -90,7 +93,12 @@ impl Recording {
             builder = RecordingBuilder::new(source, size, Some(order), builder.say);
             detected = rows(source, needs_times, &mut |row| builder.take(&row));
         }
-        builder.finish(&detected?)
+        let detected = detected?;
+        builder.recording.records.sort_by_key(|record| record.at_ns);
+        if needs_times && let Some(usual) = usual_times(&builder.recording.records) {
+            refuse_time_outside(&usual, source, builder.times.order())?;
+        }
+        builder.finish(&detected)
     }
 
     /// Writes the recording in binary form for other processes on this machine.
@@ -153,6 +161,10 @@ impl Recording {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         Ok(Some(recording))
+    }
+
+    pub(crate) fn doubts(&self) -> &[String] {
+        &self.doubts
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -327,6 +339,20 @@ fn date_order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
     times.order()
 }
 
+/// Reads the trace again to name the line of a stray record, whose time is not among the `usual` ones.
+fn refuse_time_outside(usual: &UsualTimes, source: &TraceSource, order: Option<DateOrder>) -> Result<(), String> {
+    let mut times = Times::new(&source.time_format, order);
+    rows(source, true, &mut |row| match times.read(row.time.as_deref().unwrap_or_default(), row.has_decimal_commas) {
+        Ok(at_ns) if !usual.range_ns.contains(&at_ns) => Err(format!(
+            "its time lies more than a year from those of {} other records, so a replay would mostly wait; correct it, \
+             or take the record out",
+            usual.count
+        )),
+        _ => Ok(()),
+    })?;
+    Ok(())
+}
+
 /// Builds a recording row by row.
 struct RecordingBuilder<'a> {
     recording: Recording,
@@ -334,6 +360,8 @@ struct RecordingBuilder<'a> {
     times: Times<'a>,
     /// Whether it stopped at a date that may have the day first or the month.
     lacks_date_order: bool,
+    /// Whether each time so far is written like `10:30`, without seconds.
+    lacks_seconds: bool,
     /// The file's size in bytes.
     size: u64,
     next_progress: Instant,
@@ -355,6 +383,7 @@ impl<'a> RecordingBuilder<'a> {
             index: KeyIndex::default(),
             times: Times::new(&source.time_format, order),
             lacks_date_order: false,
+            lacks_seconds: true,
             size,
             next_progress: Instant::now() + FIRST_PROGRESS,
             say,
@@ -378,6 +407,7 @@ impl<'a> RecordingBuilder<'a> {
                 }
             },
         };
+        self.lacks_seconds = self.lacks_seconds && row.time.as_ref().is_some_and(|text| text.matches(':').count() == 1);
         // A whole row as JSON repeats the names of its columns, so the bodies can outgrow the file.
         if u32::try_from(self.recording.content.len()).is_err() {
             return Err("its messages take more than 4 GiB; `payload` in [workload.trace] chooses one field"
@@ -394,46 +424,43 @@ impl<'a> RecordingBuilder<'a> {
         Ok(())
     }
 
-    /// Sorts the records by time, and makes their times count from the first. Warns if the file may have been misread,
-    /// and fails if it has no records.
+    /// Makes the times of the sorted records count from the first, and spreads coarse ones. Notes if the file may have been
+    /// misread, and fails if it has no records.
     fn finish(self, detected: &DetectedFormat) -> Result<Recording, String> {
-        let Self { mut recording, index, times, say, origin, .. } = self;
+        let Self { mut recording, index, times, lacks_seconds, origin, .. } = self;
         recording.keys = index.finish();
         let records = &mut recording.records;
-        records.sort_by_key(|record| record.at_ns);
         let (Some(first), Some(last)) = (records.first(), records.last()) else {
             return Err("it has no records".to_owned());
         };
         let first = first.at_ns;
         let last = last.at_ns;
         if times.may_be_days(first, last) {
-            say(&format!(
+            recording.doubts.push(format!(
                 "{origin}: the times are read as seconds, but may be dates that a spreadsheet saved as numbers; \
                  `time_format` decides: \"spreadsheet-days\" or \"unix-s\""
             ));
         }
         if detected.has_only_numbers && is_regular(records) {
-            say(&format!(
+            recording.doubts.push(format!(
                 "{origin}: each row is replayed as one message. It has only numbers at regular times, so if those are \
                  rates, give them to a phase instead: `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
             ));
         }
+        let tick = if lacks_seconds { Tick::Minute } else { Tick::Second };
+        let is_spread = detected.has_times && spread_over(tick, records);
         for record in records.iter_mut() {
             record.at_ns = record.at_ns.saturating_sub(first);
         }
         if detected.has_times {
             recording.how = format!("{}; its times are {}", detected.format, times.form());
+            if is_spread {
+                recording.how += &format!("; the messages of one {0} are spread over that {0}", tick.name());
+            }
             recording.span = Some((first, last));
         } else {
             recording.how.clone_from(&detected.format);
         }
         Ok(recording)
     }
-}
-
-/// Whether there are several gaps between the records, and all are the same.
-fn is_regular(records: &[Record]) -> bool {
-    let mut gaps_ns = records.windows(2).map(|pair| pair[1].at_ns.saturating_sub(pair[0].at_ns));
-    let first_ns = gaps_ns.next();
-    records.len() > 2 && gaps_ns.all(|gap_ns| Some(gap_ns) == first_ns)
 }

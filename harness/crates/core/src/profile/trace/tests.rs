@@ -251,11 +251,12 @@ fn dates_that_a_spreadsheet_saved_as_numbers_are_pointed_out_and_can_be_read() {
     let path = folder.path().join("trace.csv");
     std::fs::write(&path, "timestamp,payload\n45413.4166666667,a\n45413.4166782407,b\n").unwrap();
     let mut source = TraceSource::at(&path, false).unwrap();
-    let mut said = String::new();
-    Recording::read(&source, true, &mut |remark| said.push_str(remark)).unwrap();
+    let said = Recording::read(&source, true, &mut |_| ()).unwrap().doubts().concat();
     assert!(said.contains("`time_format` decides: \"spreadsheet-days\""), "{said}");
     source.time_format = "spreadsheet-days".to_owned();
-    let summary = Recording::read(&source, true, &mut |remark| panic!("{remark}")).unwrap().summary();
+    let recording = Recording::read(&source, true, &mut |_| ()).unwrap();
+    assert_eq!(recording.doubts(), [""; 0]);
+    let summary = recording.summary();
     assert!(summary.contains("from 2024-05-01T10:00:00Z to 2024-05-01T10:00:01Z"), "{summary}");
 }
 

@@ -301,7 +301,8 @@ fn span(seconds: f64) -> String {
 fn batches(size: usize, every_s: f64, length_s: f64) -> String {
     let batch = |number: u32| {
         let timestamp = 1_750_000_000 + number * every_s as u32;
-        format!("{{\"timestamp\": {timestamp}, \"key\": \"k\", \"payload\": \"job\"}}\n").repeat(size)
+        // Times in whole seconds would be spread over their second.
+        format!("{{\"timestamp\": {timestamp}.5, \"key\": \"k\", \"payload\": \"job\"}}\n").repeat(size)
     };
     (0..(length_s / every_s) as u32).map(batch).collect()
 }
