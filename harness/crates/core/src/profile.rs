@@ -86,7 +86,7 @@ pub struct Profile {
     /// One line for `queuebench profiles list`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// What an imported file asked for and did not get. The report repeats each sentence.
+    /// Where an import only comes near its file, as for k6's ramps of users. The report repeats each sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<String>,
     /// Search for the highest rate that each system keeps up with, and run a soak test of this length there.
@@ -240,7 +240,7 @@ impl Profile {
     }
 
     /// Loads a built-in profile by name, or a file: a TOML profile, an OpenMessaging Benchmark workload (`.yaml`) or k6
-    /// options (`.json`). `remark` gets one sentence for each setting that an import ignored or changed.
+    /// options (`.json`). `remark` gets one sentence for each setting that the user should know more about.
     ///
     /// # Errors
     /// When there is neither such a name nor such a file, or the text is not a profile.

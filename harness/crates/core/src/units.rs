@@ -51,6 +51,9 @@ pub struct Size(pub u64);
 pub struct Rate(f64);
 
 impl Rate {
+    /// The rate of a pause.
+    pub(crate) const NONE: Self = Self(0.0);
+
     /// A rate.
     ///
     /// # Panics
@@ -63,7 +66,7 @@ impl Rate {
     /// As `from_str`, for the rate of a whole phase. That may be zero.
     pub(crate) fn of_phase(text: &str) -> Result<Self, UnitError> {
         let is_zero = split(text).is_ok_and(|(number, unit)| number == 0.0 && spelling::rate(unit).is_some());
-        if is_zero { Ok(Self(0.0)) } else { text.parse() }
+        if is_zero { Ok(Self::NONE) } else { text.parse() }
     }
 
     /// Messages per second.

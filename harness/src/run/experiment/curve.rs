@@ -86,6 +86,7 @@ impl CurveTask {
             measured: true,
             drain_first: false,
             consumers: Consumers::Running,
+            end_after_drain: None,
             ..typical.clone()
         };
         let time_for_a_message = match &profile.consumer {

@@ -167,6 +167,7 @@ pub(super) fn with_only_phase(
     }
     phase.duration = Span(length);
     phase.consumers = Consumers::Running;
+    phase.end_after_drain = None;
     let is_level = matches!(phase.rate, None | Some(RateShape::Constant(_)));
     let mut phases = Vec::new();
     if is_level && phase.name != "warmup" {

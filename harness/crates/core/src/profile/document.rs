@@ -11,6 +11,8 @@ mod json;
 mod tree;
 mod yaml;
 
+/// A key that begins so is skipped. It may hold a comment, or the anchor of an alias.
+const USERS_OWN: &str = "x-";
 const WHOLE: &str = "must be a whole number from 0 to 4294967295";
 
 /// A parsed root table, with the remarks collected about its keys.
@@ -18,8 +20,6 @@ pub(super) struct Document<'a> {
     origin: &'a str,
     root: Entries,
     remarks: RefCell<Vec<String>>,
-    /// The remarks about unknown keys. They may explain an error, since a misspelt key shows up as a missing one.
-    unknown: RefCell<Vec<String>>,
 }
 
 /// A table of the document. Its messages name keys by their full path.
@@ -48,20 +48,16 @@ impl<'a> Document<'a> {
     }
 
     fn new(origin: &'a str, root: Entries) -> Self {
-        Self { origin, root, remarks: RefCell::default(), unknown: RefCell::default() }
+        Self { origin, root, remarks: RefCell::default() }
     }
 
     pub(super) fn root(&self) -> Mapping<'_> {
         Mapping { document: self, path: String::new(), line: None, entries: &self.root }
     }
 
-    /// Ends the import with the result of reading the document. A profile is returned with all remarks. An error is
-    /// returned with the remarks about unknown keys, since a misspelt key may be its cause.
-    pub(super) fn finish(self, read: Result<Profile, ProfileError>) -> Result<Import, ProfileError> {
-        match read {
-            Ok(profile) => Ok(Import { profile, remarks: self.remarks.into_inner() }),
-            Err(error) => Err(error.explained_by(&self.unknown.into_inner())),
-        }
+    /// Ends the import with the `profile` that was read from the document.
+    pub(super) fn finish(self, profile: Profile) -> Import {
+        Import { profile, remarks: self.remarks.into_inner() }
     }
 }
 
@@ -84,19 +80,18 @@ impl<'a> Mapping<'a> {
         }
     }
 
-    /// Records a remark about a key that cannot be imported unchanged.
+    /// Records a remark about a key. What would change the load or its verdict is an error instead.
     pub(super) fn remark(&self, key: &str, message: &str) {
         self.document.remarks.borrow_mut().push(self.about(key, message).to_string());
     }
 
-    /// Records a remark for every key that is not in `known`.
-    pub(super) fn remark_unknown(&self, known: &[&str]) {
-        for key in self.keys().filter(|key| !known.contains(key)) {
-            let hint = did_you_mean(key, known.iter().copied());
-            let remark = self.about(key, &format!("is unknown and ignored{hint}")).to_string();
-            self.document.unknown.borrow_mut().push(remark.clone());
-            self.document.remarks.borrow_mut().push(remark);
-        }
+    /// Refuses a key that is not in `known`, since a misspelt one would leave another load or fewer gates.
+    pub(super) fn refuse_unknown(&self, known: &[&str]) -> Result<(), ProfileError> {
+        let Some(key) = self.keys().find(|key| !known.contains(key) && !key.starts_with(USERS_OWN)) else {
+            return Ok(());
+        };
+        let hint = did_you_mean(key, known.iter().copied());
+        Err(self.about(key, &format!("is unknown{hint}; take it out, or put `{USERS_OWN}` before it to skip it")))
     }
 
     /// Records one remark that lists which of the keys in `idle` this table has, and says that they have no effect.

@@ -50,14 +50,6 @@ impl ProfileError {
         }
     }
 
-    /// Appends remarks that may explain the error.
-    pub(super) fn explained_by(mut self, remarks: &[String]) -> Self {
-        for remark in remarks {
-            self.message = format!("{}; {remark}", self.message);
-        }
-        self
-    }
-
     /// The line the error is about, from 1.
     pub fn line(&self) -> Option<usize> {
         self.line

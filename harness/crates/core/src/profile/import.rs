@@ -14,7 +14,7 @@ use crate::units::Span;
 #[derive(Debug)]
 pub(super) struct Import {
     pub(super) profile: Profile,
-    /// The settings that were ignored or changed, each with its key and line.
+    /// What the user should know about single settings, each with its key and line.
     pub(super) remarks: Vec<String>,
 }
 
@@ -77,6 +77,7 @@ fn phase(name: &str, model: Model, duration: Span) -> Phase {
         measured: true,
         drain_first: false,
         consumers: Consumers::Running,
+        end_after_drain: None,
         operation: None,
         payload: None,
         keys: None,

@@ -1,7 +1,7 @@
 //! Imports k6 options, in their JSON form, as profiles.
 //!
 //! Scenarios become phases, and thresholds become gates. The options do not say what the script does, so one iteration
-//! becomes one message. A setting without a counterpart causes an error or a remark with its key and line. See
+//! becomes one message. A setting that would change the load or the verdict is kept, or refused with its key and line. See
 //! `docs/decisions/0008-k6-options.md`.
 
 use std::time::Duration;
@@ -10,25 +10,26 @@ use self::scenario::Scenario;
 use super::document::{Document, Mapping};
 use super::import::{self, Import};
 use super::validate::{self, Problem, Step};
-use super::{Keys, Payload, Profile, ProfileError, Workload};
+use super::{Keys, Payload, Phase, Profile, ProfileError, Workload};
 use crate::units::{Size, Span};
 
+mod limits;
 mod scenario;
 mod thresholds;
 
 /// Top-level keys that describe the load if there are no `scenarios`.
 const SHORTCUTS: [&str; 4] = ["vus", "duration", "iterations", "stages"];
 /// Known keys without effect here: they configure the script, HTTP or k6's output.
-const WITHOUT_EFFECT: [&str; 36] = [
+const WITHOUT_EFFECT: [&str; 35] = [
     "batch",
     "batchPerHost",
     "blacklistIPs",
     "blockHostnames",
     "cloud",
     "collectors",
+    "consoleOutput",
     "discardResponseBodies",
     "dns",
-    "executionSegment",
     "executionSegmentSequence",
     "ext",
     "hosts",
@@ -37,13 +38,12 @@ const WITHOUT_EFFECT: [&str; 36] = [
     "linger",
     "localIPs",
     "maxRedirects",
-    "minIterationDuration",
-    "noConnectionReuse",
+    "metricSamplesBufferSize",
     "noCookiesReset",
+    "noSetup",
+    "noTeardown",
     "noUsageReport",
-    "noVUConnectionReuse",
     "paused",
-    "rps",
     "setupTimeout",
     "summaryTimeUnit",
     "summaryTrendStats",
@@ -63,8 +63,8 @@ const MESSAGE: Size = Size(256);
 /// Imports the k6 options in `text`, which was read from the file `path`.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::from_json(text, path)?;
-    let read = profile(&document.root(), path);
-    document.finish(read)
+    let profile = profile(&document.root(), path)?;
+    Ok(document.finish(profile))
 }
 
 /// Builds and validates the profile for k6's top-level `options`. The profile is named after the file at `path`.
@@ -73,15 +73,17 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
         let key = if options.has("results") { "results" } else { "root_group" };
         return Err(options.about(key, "belongs to a k6 result; give the options that the test was run with"));
     }
-    options.remark_unknown(&[&SHORTCUTS[..], &["scenarios", "thresholds"], &WITHOUT_EFFECT].concat());
+    options.refuse_unknown(&[&SHORTCUTS[..], &["scenarios", "thresholds"], &limits::KEYS, &WITHOUT_EFFECT].concat())?;
     options.remark_no_effect(&WITHOUT_EFFECT);
     let scenarios = in_sequence(scenarios(options)?)?;
+    limits::check(options, &scenarios)?;
 
     let name = import::stem(path);
     let payload = Payload::Random { size: MESSAGE, random_ratio: 1.0 };
     let workload = Workload { keys: Keys::None, ..Workload::with_payload(payload) };
     let mut profile = import::profile(&name, format!("k6 options \"{name}\""), workload);
     profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
+    profile.differences = scenarios.iter().filter_map(Scenario::difference).collect();
     profile.gates = thresholds::gates(options, &scenarios)?;
     match validate::first_problem(&profile) {
         Some(problem) => Err(explain_problem(&problem, &scenarios, options)),
@@ -94,14 +96,8 @@ fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileErro
     let Some(scenarios) = options.table("scenarios")? else {
         return Ok(vec![Scenario::from_shortcuts(options)?]);
     };
-    // The first shortcut, `vus`, is skipped here because it only causes the remark below.
-    if let Some(shortcut) = SHORTCUTS.into_iter().skip(1).find(|key| options.has(key)) {
+    if let Some(shortcut) = SHORTCUTS.into_iter().find(|key| options.has(key)) {
         return Err(options.about(shortcut, "cannot be combined with `scenarios`; set it in a scenario"));
-    }
-    if options.has("vus") {
-        let message = "is ignored, since `scenarios` define the load; k6 runs that many iterations instead of them \
-             since version 2.1";
-        options.remark("vus", message);
     }
     let names: Vec<_> = scenarios.keys().collect();
     if names.is_empty() {
@@ -111,12 +107,11 @@ fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileErro
 }
 
 /// Sorts the scenarios by their start and rejects overlaps, because phases run one after another. A gap between two
-/// scenarios becomes an idle phase, or is left out with a remark.
+/// scenarios becomes a pause. Before the first message and after the last, a pause would measure nothing.
 fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
     scenarios.sort_by_key(|scenario| scenario.start);
     let mut end = Duration::ZERO;
     let mut last = String::new();
-    let mut last_model = None;
     for scenario in &mut scenarios {
         if scenario.start < end {
             let message = format!(
@@ -127,14 +122,18 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
             );
             return Err(scenario.table.about("startTime", &message));
         }
-        let pause = Span(scenario.start - end);
-        if !pause.0.is_zero() && !scenario.keep_pause_before(pause, last_model) {
-            let message = format!("leaves a pause of {pause}, which is left out: phases follow one another");
-            scenario.table.remark("startTime", &message);
-        }
+        scenario.pause_before(Span(scenario.start - end));
         end = scenario.start + scenario.length;
         last.clone_from(&scenario.name);
-        last_model = scenario.phases.last().map(|phase| phase.model);
+    }
+    if let Some(Scenario { phases, .. }) = scenarios.first_mut() {
+        let pauses = phases.iter().take_while(|phase| phase.only_consumes()).count();
+        phases.drain(..pauses);
+    }
+    if let Some(Scenario { phases, .. }) = scenarios.last_mut() {
+        while phases.last().is_some_and(Phase::only_consumes) {
+            phases.pop();
+        }
     }
     Ok(scenarios)
 }

@@ -1,7 +1,7 @@
 //! Imports workloads of the OpenMessaging Benchmark (OMB) as profiles.
 //!
 //! Keys, units and defaults follow OMB's `Workload` class, or Redpanda's fork if a file has keys that only the fork
-//! knows. A setting without a counterpart causes an error or a remark with its key and line. OMB itself silently
+//! knows. A setting that cannot be kept is refused with its key and line. OMB itself silently
 //! ignores a misspelt key and then runs a different load. See `docs/decisions/0007-openmessaging-workloads.md`.
 
 use std::time::Duration;
@@ -49,8 +49,8 @@ const KEY_COUNT: u32 = 10_000;
 /// Imports the OMB workload in `text`, which was read from the file `path`, and locates its payload file.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
     let document = Document::from_yaml(text, path)?;
-    let read = profile(&document.root(), path);
-    document.finish(read)
+    let profile = profile(&document.root(), path)?;
+    Ok(document.finish(profile))
 }
 
 /// Builds and validates the profile for the workload's top-level `table`.
@@ -60,52 +60,22 @@ fn profile(table: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
              of a profile";
         return Err(table.about("driverClass", message));
     }
-    table.remark_unknown(&[&KEYS[..], &FORK_KEYS].concat());
+    table.refuse_unknown(&[&KEYS[..], &FORK_KEYS].concat())?;
     let name = table.text("name")?.map_or_else(|| import::stem(path), str::to_owned);
     let description = format!("OpenMessaging workload \"{name}\"");
-    let mut differences = Differences { table, all: Vec::new() };
-    let mut profile = import::profile(&name, description, workload(table, path, &mut differences)?);
+    let mut profile = import::profile(&name, description, workload(table, path)?);
     if let Some(period) = table.number("sampleRateMillis")? {
         profile.window = Span(Duration::from_millis(period.into()));
     }
-    phases::add(table, &mut profile, &mut differences)?;
-    profile.differences = differences.all;
+    phases::add(table, &mut profile)?;
     match validate::first_problem(&profile) {
         Some(problem) => Err(table.about(key_of(&problem), &problem.message)),
         None => Ok(profile),
     }
 }
 
-/// The settings that change the load's meaning, because they cannot be kept.
-struct Differences<'t> {
-    table: &'t Mapping<'t>,
-    all: Vec<String>,
-}
-
-impl Differences<'_> {
-    /// Notes that the setting `key` could not be kept: as a remark that the user sees at once, and in the list for the
-    /// report.
-    fn note(&mut self, key: &str, message: &str) {
-        self.table.remark(key, message);
-        self.all.push(format!("`{key}` {message}"));
-    }
-
-    /// Limits `count`, the value of `key`, to the `most` that a run can have. Notes a difference if that lowers it.
-    fn at_most(&mut self, key: &str, count: u32, most: u32) -> u32 {
-        if count > most {
-            self.note(key, &format!("is {count}, and runs as {most}"));
-        }
-        count.min(most)
-    }
-}
-
-/// Converts OMB's topics, clients, keys and payload to a `[workload]`. Counts above our limits are lowered, and each
-/// such change is noted in `differences`.
-fn workload(
-    table: &Mapping<'_>,
-    path: &str,
-    differences: &mut Differences<'_>,
-) -> Result<Workload, ProfileError> {
+/// Converts OMB's topics, clients, keys and payload to a `[workload]`.
+fn workload(table: &Mapping<'_>, path: &str) -> Result<Workload, ProfileError> {
     for key in ["existingProduceTopicList", "existingConsumeTopicList"] {
         if !table.items(key)?.is_empty() {
             let message =
@@ -113,12 +83,10 @@ fn workload(
             return Err(table.about(key, message));
         }
     }
-    let mut topics = count(table, "topics")?;
     let existing = table.items("existingTopicList")?.len();
     if existing > 0 {
-        topics = u32::try_from(existing).unwrap_or(u32::MAX);
-        let message = format!("is taken as `topics: {existing}`, since every trial makes topics of its own");
-        differences.note("existingTopicList", &message);
+        let message = format!("cannot be kept, since every trial makes topics of its own; say `topics: {existing}`");
+        return Err(table.about("existingTopicList", &message));
     }
     for key in ["subscriptionsPerTopic", "consumerPerSubscription"].into_iter().filter(|key| !table.has(key))
     {
@@ -126,16 +94,13 @@ fn workload(
     }
     let consumers = count(table, "consumerPerSubscription")?;
     let groups = if consumers == 0 { 0 } else { count(table, "subscriptionsPerTopic")? };
-    // Lowering these counts does not lower the load, since the remaining clients share the whole rate.
-    let groups = differences.at_most("subscriptionsPerTopic", groups, validate::MAX_GROUPS);
-    let topics = differences.at_most("topics", topics, validate::MAX_CLIENTS / groups.max(1));
+    let groups = at_most(table, "subscriptionsPerTopic", groups, validate::MAX_GROUPS)?;
+    let topics = at_most(table, "topics", count(table, "topics")?, validate::MAX_CLIENTS / groups.max(1))?;
     let for_topic = validate::MAX_CLIENTS / topics.max(1);
-    let producers = differences.at_most("producersPerTopic", count(table, "producersPerTopic")?, for_topic);
-    let consumers =
-        differences.at_most("consumerPerSubscription", consumers.max(1), for_topic / groups.max(1));
-    let most_keys = validate::MAX_PRODUCER_KEYS / u64::from(topics * producers).max(1);
-    let keys = u32::try_from(most_keys).unwrap_or(u32::MAX).min(KEY_COUNT);
-    let payload = payload::read(table, path, differences)?;
+    let producers = at_most(table, "producersPerTopic", count(table, "producersPerTopic")?, for_topic)?;
+    let consumers = if groups == 0 { 1 } else { consumers };
+    let consumers = at_most(table, "consumerPerSubscription", consumers, for_topic / groups.max(1))?;
+    let payload = payload::read(table, path)?;
     Ok(Workload {
         topics: narrow(topics),
         producers: narrow(producers),
@@ -146,11 +111,14 @@ fn workload(
         keys: match table.text("keyDistributor")?.unwrap_or("NO_KEY").to_ascii_uppercase().as_str() {
             "NO_KEY" => Keys::None,
             "KEY_ROUND_ROBIN" | "RANDOM_NANO" => {
-                if keys < KEY_COUNT {
-                    differences
-                        .note("keyDistributor", &format!("has {KEY_COUNT} keys, and runs with {keys}"));
+                let most = validate::MAX_PRODUCER_KEYS / u64::from(KEY_COUNT);
+                if u64::from(topics * producers) > most {
+                    let message = format!(
+                        "has {KEY_COUNT} keys, whose order can be proven for {most} producers in all; lower them, or say NO_KEY"
+                    );
+                    return Err(table.about("keyDistributor", &message));
                 }
-                Keys::Uniform { count: keys }
+                Keys::Uniform { count: KEY_COUNT }
             }
             _ => {
                 let message = "must be NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO";
@@ -159,6 +127,19 @@ fn workload(
         },
         ..Workload::with_payload(payload)
     })
+}
+
+/// Returns `count`, the value of `key`, unless it exceeds the `most` that a run can have.
+fn at_most(table: &Mapping<'_>, key: &str, count: u32, most: u32) -> Result<u32, ProfileError> {
+    if count <= most {
+        return Ok(count);
+    }
+    let message = format!(
+        "is {count}; lower it to {most}, since a process has at most {} producers and consumers each, in {} groups",
+        validate::MAX_CLIENTS,
+        validate::MAX_GROUPS
+    );
+    Err(table.about(key, &message))
 }
 
 /// Reads a count. As in OMB, a missing one is zero.

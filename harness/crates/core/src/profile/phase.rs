@@ -39,6 +39,10 @@ pub struct Phase {
     /// of it, and absent ones leave it all at the broker.
     #[serde(default, deserialize_with = "any_case::word")]
     pub consumers: Consumers,
+    /// For the last phase, after one that built a backlog: end this long after the backlog is gone. The `duration` is then the
+    /// longest that it may last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end_after_drain: Option<Span>,
     /// For a store: `put` (default), `get`, `get-serializable`, `mixed`, `cas` or `range`. For a cluster: `lookup` (default),
     /// `put-data` or `mixed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -292,6 +292,16 @@ fn check_phase_consumers(profile: &Profile, index: usize, rules: &mut Rules) {
             "can be paused in one shard only: a backlog is counted where it is drained",
         );
     }
+    if let Some(Span(after)) = profile.phases[index].end_after_drain {
+        let path = ["phase", &index.to_string(), "end_after_drain"];
+        let drains = matches!(
+            &profile.phases[..],
+            [.., before, last] if before.consumers != Consumers::Running && profile.consumes_in(last)
+        );
+        let is_last = index + 1 == profile.phases.len();
+        rules.require(drains && is_last, &path, "is for a last phase whose consumers were paused or absent before");
+        rules.require(after < profile.phases[index].duration.0, &path, "must be shorter than the `duration`");
+    }
     if consumers == Consumers::Absent {
         // A group that subscribes late could miss messages, which the ledger would count as lost.
         rules.require(profile.workload.groups <= 1, &path, "can be absent with one group only");

@@ -120,7 +120,7 @@ impl Threads for QueuePhases<'_> {
             end
         };
         match self.config.profile.phases[usize::from(order.index)].consumers {
-            Consumers::Running => self.run_with_consumers(order, load).await,
+            Consumers::Running => self.run_with_consumers(order, load, emit).await,
             Consumers::Paused | Consumers::Absent => self.build_backlog(order, load, emit).await,
         }
     }
@@ -174,7 +174,7 @@ impl<'a> QueuePhases<'a> {
 
     /// Awaits the `load` of a phase in which consumers receive. If they were paused before, it resumes them and times
     /// how they drain the backlog.
-    async fn run_with_consumers(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
+    async fn run_with_consumers(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>, emit: &dyn Fn(Event)) -> PhaseEnd {
         let resumed = Resumed {
             at: clock::now(),
             due_before: self.due_so_far.get(),
@@ -184,9 +184,11 @@ impl<'a> QueuePhases<'a> {
         if was_paused {
             self.resumed.set(Some(resumed));
         }
+        let phase = &self.config.profile.phases[usize::from(order.index)];
+        let end_after_drain = if was_paused { phase.end_after_drain } else { None };
         let mut load = pin!(load);
         let mut timing = pin!(self.time_backlog_drain(order));
-        tokio::select! {
+        let end = tokio::select! {
             biased;
             end = &mut load => {
                 // If a phase follows at once, it goes on timing the drain. Otherwise wait here for the drain to end.
@@ -196,8 +198,21 @@ impl<'a> QueuePhases<'a> {
                 }
                 end
             }
-            () = &mut timing => load.await,
+            () = &mut timing => match end_after_drain {
+                Some(after) => halt_after(after.0, order, load).await,
+                None => load.await,
+            },
+        };
+        if let Some(after) = end_after_drain
+            && !order.halt.is_triggered()
+        {
+            let text = format!(
+                "phase {}: the backlog was not gone {after} before its longest `duration` of {} was over",
+                phase.name, phase.duration
+            );
+            emit(Event::Warning { text });
         }
+        end
     }
 
     /// Times the drain of a backlog until only the live load is outstanding in every group. Returns at once if no
@@ -368,4 +383,14 @@ impl<'a> QueuePhases<'a> {
             "phase {phase}: paused consumers {held} of the {backlog} waiting messages, which shortens the drain{advice}"
         ))
     }
+}
+
+/// Awaits the `load` of a phase, and halts it after `length`.
+async fn halt_after(length: Duration, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
+    let mut load = pin!(load);
+    if let Ok(end) = timeout(length, &mut load).await {
+        return end;
+    }
+    order.halt.trigger();
+    load.await
 }

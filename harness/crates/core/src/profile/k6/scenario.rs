@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::profile::document::{Item, Mapping};
 use crate::profile::import::{closed_phase, open_phase, slug};
-use crate::profile::{Model, Phase, ProfileError, RateShape};
+use crate::profile::validate::SHORTEST_PHASE;
+use crate::profile::{Phase, ProfileError, RateShape};
 use crate::units::{Rate, Span};
 
 /// Scenario keys without effect here: they configure the script and how k6 stops it.
@@ -14,7 +15,6 @@ const WITHOUT_EFFECT: [&str; 6] = ["exec", "env", "tags", "options", "gracefulSt
 const RAMP_STEPS: u32 = 4;
 /// Replaces a rate of zero at the start or end of a ramp.
 const MIN_RATE_PER_S: f64 = 1.0 / 60.0;
-const SHORTEST_PHASE: Duration = Duration::from_millis(10);
 /// Leaves room for the stage's number within the 40 characters of a phase name.
 const NAME_LEN: usize = 32;
 
@@ -33,6 +33,8 @@ pub(super) struct Scenario<'a> {
     pub(super) start: Duration,
     pub(super) length: Duration,
     pub(super) phases: Vec<Phase>,
+    /// Whether steps stand for a ramp of users.
+    has_steps: bool,
 }
 
 /// A k6 stage: a duration and the rate or number of users to reach.
@@ -91,7 +93,7 @@ impl<'a> Scenario<'a> {
             }
             _ => return Err(table.about("executor", &format!("must be {EXECUTORS}"))),
         };
-        table.remark_unknown(&[&["executor", "startTime"], keys, &WITHOUT_EFFECT].concat());
+        table.refuse_unknown(&[&["executor", "startTime"], keys, &WITHOUT_EFFECT].concat())?;
         table.remark_no_effect(&WITHOUT_EFFECT);
         scenario.start = span(table, "startTime")?.map_or(Duration::ZERO, |span| span.0);
         match executor {
@@ -111,12 +113,13 @@ impl<'a> Scenario<'a> {
             start: Duration::ZERO,
             length: Duration::ZERO,
             phases: Vec::new(),
+            has_steps: false,
         }
     }
 
-    /// Returns the finished scenario, or an error if it has no phase.
+    /// Returns the finished scenario, or an error if it sends nothing.
     fn complete(self) -> Result<Self, ProfileError> {
-        if self.phases.is_empty() {
+        if self.phases.iter().all(Phase::only_consumes) {
             return Err(self.table.about(self.load_key, "offers no load"));
         }
         Ok(self)
@@ -138,22 +141,14 @@ impl<'a> Scenario<'a> {
         self.load_key = "stages";
         let unit_s = self.unit_s()?;
         let mut from = self.table.number("startRate")?.unwrap_or(0);
-        let stages = self.stages()?;
-        let last_with_load = stages.iter().rposition(|stage| stage.target > 0).unwrap_or(0);
-        for (index, Stage { duration, target }) in stages.into_iter().enumerate() {
+        for (index, Stage { duration, target }) in self.stages()?.into_iter().enumerate() {
             let rate = if from == target {
                 RateShape::Constant(stage_rate(target, unit_s))
             } else {
                 RateShape::Ramp { from: stage_rate(from, unit_s), to: stage_rate(target, unit_s) }
             };
-            let is_pause = from == 0 && target == 0;
-            // A pause before the first load or after the last is left out. One in between is kept, since a backlog can
-            // shrink in it.
-            if is_pause && (self.phases.is_empty() || index > last_with_load) {
-                self.pause(duration);
-            } else if is_pause && !duration.0.is_zero() {
-                self.length += duration.0;
-                self.phases.push(idle_phase(&self.stage_name(index), duration));
+            if from == 0 && target == 0 {
+                self.pause(index, duration);
             } else if !duration.0.is_zero() {
                 self.open(&self.stage_name(index), rate, duration)?;
             }
@@ -179,12 +174,11 @@ impl<'a> Scenario<'a> {
     fn ramping_users(&mut self, start_key: &str) -> Result<(), ProfileError> {
         self.load_key = "stages";
         let mut from = self.table.number(start_key)?.unwrap_or(1);
-        let mut has_ramps = false;
         for (index, Stage { duration, target }) in self.stages()?.into_iter().enumerate() {
             let steps = steps(from, target, duration.0);
-            has_ramps |= steps.len() > 1;
+            self.has_steps |= from != target && !duration.0.is_zero();
             if from == 0 && target == 0 {
-                self.pause(duration);
+                self.pause(index, duration);
             } else if !duration.0.is_zero() {
                 let each = Span(duration.0 / u32::try_from(steps.len()).unwrap_or(1));
                 for (step, &users) in steps.iter().enumerate() {
@@ -195,13 +189,16 @@ impl<'a> Scenario<'a> {
             }
             from = target;
         }
-        if has_ramps {
-            let message =
-                format!("ramp in up to {RAMP_STEPS} steps, each a phase with a fixed number in flight");
-            self.table.remark("stages", &message);
-        }
         self.remark_users("stages");
         Ok(())
+    }
+
+    /// Says how the phases differ from the scenario, if they do.
+    pub(super) fn difference(&self) -> Option<String> {
+        if !self.has_steps {
+            return None;
+        }
+        Some(format!("the users of scenario `{}` ramp in up to {RAMP_STEPS} steps with the same mean", self.name))
     }
 
     /// Tells the user, in a remark about `key`, that the imported users do not sleep between their requests.
@@ -226,23 +223,18 @@ impl<'a> Scenario<'a> {
         self.phases.push(closed_phase(name, users, duration));
     }
 
-    /// Puts an idle phase of length `pause` before this scenario's phases, and returns whether it did. The pause is
-    /// kept only between two open phases, where a backlog can carry over. `earlier` is the model of the phase before
-    /// the pause, if any.
-    pub(super) fn keep_pause_before(&mut self, pause: Span, earlier: Option<Model>) -> bool {
-        let is_kept = earlier == Some(Model::Open) && self.phases[0].model == Model::Open;
-        if is_kept {
-            self.phases.insert(0, idle_phase(&format!("{}-pause", slug(&self.name, NAME_LEN)), pause));
+    /// Puts a pause of this `length` before the scenario's phases.
+    pub(super) fn pause_before(&mut self, length: Span) {
+        if !length.0.is_zero() {
+            self.phases.insert(0, pause(&format!("{}-pause", slug(&self.name, NAME_LEN)), length));
         }
-        is_kept
     }
 
-    /// Leaves out a stage without load, with a remark. Its time still counts towards the scenario's length.
-    fn pause(&mut self, duration: Span) {
+    /// Adds the stage at `index`, which has no load.
+    fn pause(&mut self, index: usize, duration: Span) {
         if !duration.0.is_zero() {
             self.length += duration.0;
-            let message = format!("have a pause of {duration}, which is left out: phases follow one another");
-            self.table.remark("stages", &message);
+            self.phases.push(pause(&self.stage_name(index), duration));
         }
     }
 
@@ -264,7 +256,7 @@ impl<'a> Scenario<'a> {
         let mut stages = Vec::new();
         for item in self.table.items("stages")? {
             let Item::Table(stage) = item else { return Err(self.table.about("stages", STAGES_FORM)) };
-            stage.remark_unknown(&["duration", "target"]);
+            stage.refuse_unknown(&["duration", "target"])?;
             let duration = span(&stage, "duration")?.ok_or_else(|| stage.about("duration", "is missing"))?;
             let target = stage.number("target")?.ok_or_else(|| stage.about("target", "is missing"))?;
             stages.push(Stage { duration, target });
@@ -278,9 +270,9 @@ fn stage_rate(count: u32, unit_s: f64) -> Rate {
     Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S))
 }
 
-/// Builds an unmeasured phase with almost no load, as a pause in which the subject works off its backlog.
-fn idle_phase(name: &str, duration: Span) -> Phase {
-    let rate = RateShape::Constant(Rate::per_second(MIN_RATE_PER_S));
+/// Builds an unmeasured phase without load, in which the subject works off its backlog.
+fn pause(name: &str, duration: Span) -> Phase {
+    let rate = RateShape::Constant(Rate::NONE);
     let duration = Span(duration.0.max(SHORTEST_PHASE));
     Phase { measured: false, ..open_phase(name, rate, duration) }
 }
@@ -306,7 +298,7 @@ fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
 }
 
 /// Reads a duration as k6 does: a number without a unit is in milliseconds.
-fn span(table: &Mapping<'_>, key: &str) -> Result<Option<Span>, ProfileError> {
+pub(super) fn span(table: &Mapping<'_>, key: &str) -> Result<Option<Span>, ProfileError> {
     let Some(text) = table.text(key)? else { return Ok(None) };
     let is_number = text.parse::<f64>().is_ok();
     let text = if is_number { format!("{text}ms") } else { text.to_owned() };

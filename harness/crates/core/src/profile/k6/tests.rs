@@ -47,14 +47,8 @@ fn scenarios_become_phases_and_thresholds_gates() {
             "*.crowd.error_share < 0.01",
         ]
     );
-    let said = |wants: &str| remarks.iter().any(|remark| remark.starts_with(wants));
-    for wants in [
-        "load.json, line 15: `scenarios.crowd.vus` counts users who send again as soon",
-        "load.json, line 21: `thresholds.http_req_duration{scenario:crowd}[0].abortOnFail` has no effect",
-    ] {
-        assert!(said(wants), "wanted {wants:?}: {remarks:#?}");
-    }
-    assert_eq!(remarks.len(), 2, "{remarks:#?}");
+    let [remark] = &remarks[..] else { panic!("{remarks:#?}") };
+    assert!(remark.starts_with("load.json, line 15: `scenarios.crowd.vus` counts users who send again as soon"));
     let shown = toml::to_string(&profile).unwrap();
     assert_eq!(Profile::parse(&shown, "shown").unwrap(), profile, "what `profiles show` prints can be run");
 }
@@ -64,7 +58,7 @@ fn shortcuts_stand_for_one_scenario() {
     let profile = imported(r#"{ "vus": 10, "duration": 1500, "userAgent": "x", "stages": null }"#).profile;
     assert_eq!((&*profile.name, closed(&profile.phases)), ("load", vec![("default", 10, 1.5)]));
 
-    let Import { profile, remarks } = imported(
+    let Import { profile, .. } = imported(
         r#"{ "stages": [{ "duration": "8s", "target": 21 }, { "duration": "1m", "target": 21 },
             { "duration": "0s", "target": 2 }, { "duration": "5s", "target": 0 }, { "duration": 3000, "target": 0 }] }"#,
     );
@@ -81,7 +75,7 @@ fn shortcuts_stand_for_one_scenario() {
         ],
         "a ramp is one in steps, each as many as there are in its middle"
     );
-    assert!(remarks.iter().any(|remark| remark.contains("a pause of 3s")), "{remarks:#?}");
+    assert_eq!(profile.differences, ["the users of scenario `default` ramp in up to 4 steps with the same mean"]);
 }
 
 #[test]
@@ -107,17 +101,24 @@ fn open_stages_and_their_pauses_stay_on_one_clock() {
         ]
     );
     assert_eq!((profile.segments().len(), profile.gates.len()), (1, 3));
+    assert!(profile.phases.iter().all(|phase| phase.measured != phase.only_consumes()));
+
+    // A pause beside a closed phase is kept too, but none before the first message.
+    let later = CLIMB.replace("\"30s\"", "\"36s\"").replace("\"startRate\"", "\"startTime\": \"1s\", \"startRate\"");
+    let phases = imported(&later).profile.phases;
+    let names: Vec<_> = phases.iter().map(|phase| &*phase.name).collect();
+    assert_eq!((names, phases[2].duration), (vec!["climb-1", "climb-2", "crowd-pause", "crowd"], seconds(5.0)));
 }
 
 #[test]
 fn options_are_read_as_people_write_them() {
     let text = "\u{feff}".to_owned()
         + "// the smoke test\n{\n\t\"vus\": 10.0, /* few\n users */\n\t'duration': '5s', // https://k6.io\n\t\"tags\": { \"url\": \
-           \"http://x//y\", \"sign\": \"\\ud83d\\ude80 \\\\ud83d\" },\n\t\"hosts\": {},\n\t\"rampp\": 1,\n}\n";
+           \"http://x//y\", \"sign\": \"\\ud83d\\ude80 \\\\ud83d\" },\n\t\"hosts\": {},\n\t\"x-note\": 1,\n}\n";
     let Import { profile, remarks } = imported(text.trim_start_matches('\u{feff}'));
     assert_eq!(closed(&profile.phases), [("default", 10, 5.0)]);
     assert!(
-        remarks.iter().any(|remark| remark.contains("line 8: `rampp`")),
+        remarks.iter().any(|remark| remark.contains("line 6: `tags`")),
         "comments keep lines: {remarks:#?}"
     );
 }
@@ -195,6 +196,14 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
             "  \"root_group\": {}, \"scenarios\"",
             ", line 2: `root_group` belongs to a k6 result",
         ),
+        ("\"vus\"", "\"rate\": 5, \"vus\"", ", line 15: `scenarios.crowd.rate` is unknown"),
+        ("\"thresholds\"", "\"treshold\"", ", line 19: `treshold` is unknown (did you mean `thresholds`?)"),
+        ("\"scenarios\"", "\"vus\": 5, \"scenarios\"", ", line 2: `vus` cannot be combined with"),
+        (
+            "\"p(95)<250\"",
+            "{ \"threshold\": \"p(95)<250\", \"abortOnFail\": true }",
+            ", line 20: `thresholds.http_req_duration[0].abortOnFail` cannot be kept",
+        ),
         ("\"climb\": {", "\"climb\" {", ", line 3: is no JSON"),
     ] {
         let error = refused(&CLIMB.replacen(from, to, 1));
@@ -218,60 +227,65 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
 }
 
 #[test]
-fn unsupported_options_are_reported() {
-    for (from, to, wants) in [
-        (
-            "\"vus\"",
-            "\"exec\": \"buy\", \"tags\": {}, \"vus\"",
-            "15: `scenarios.crowd.exec` has no effect here; the same goes for `tags`",
-        ),
-        ("\"vus\"", "\"rate\": 5, \"vus\"", "15: `scenarios.crowd.rate` is unknown and ignored"),
-        ("\"scenarios\"", "\"rps\": 5, \"scenarios\"", "2: `rps` has no effect here"),
-        (
-            "\"thresholds\"",
-            "\"treshold\": 5, \"thresholds\"",
-            "19: `treshold` is unknown and ignored (did you mean `thresholds`?)",
-        ),
-        (
-            "\"startTime\": \"30s\"",
-            "\"startTime\": \"35s\"",
-            "14: `scenarios.crowd.startTime` leaves a pause of 5s",
-        ),
+fn options_of_the_script_only_get_a_remark() {
+    let remarks = imported(&CLIMB.replacen("\"vus\"", "\"exec\": \"buy\", \"tags\": {}, \"vus\"", 1)).remarks;
+    let wants = "load.json, line 15: `scenarios.crowd.exec` has no effect here; the same goes for `tags`";
+    assert_eq!(remarks[0], wants);
+}
+
+#[test]
+fn a_limit_on_the_load_is_kept_or_refused() {
+    let users = "vus: 10, duration: 2s";
+    let arrivals = "scenarios: { a: { executor: constant-arrival-rate, rate: 20, duration: 2s, maxVUs: 10 } }";
+    for (load, option, refusal) in [
+        (users, "rps: 20", Some("`rps` allows 20/s, and phase `default` could send faster")),
+        (users, "minIterationDuration: 1s", Some("allows the users of phase `default` 10.0/s")),
+        (users, "rps: 0, minIterationDuration: 0s, noConnectionReuse: false, executionSegment: '0:1'", None),
+        (users, "noConnectionReuse: true", Some("`noConnectionReuse` cannot be kept")),
+        (users, "executionSegment: '0:1/2'", Some("`executionSegment` asks for a part")),
+        (arrivals, "rps: 20, minIterationDuration: 500ms", None),
+        (arrivals, "rps: 19", Some("`rps` allows 19/s")),
+        (arrivals, "minIterationDuration: 1s", Some("allows the users of phase `a` 10.0/s")),
     ] {
-        let remarks = imported(&CLIMB.replacen(from, to, 1)).remarks;
-        let wants = format!("load.json, line {wants}");
-        assert!(remarks.iter().any(|remark| remark.starts_with(&wants)), "wanted {wants:?}: {remarks:#?}");
+        let text = format!("{{ {load}, {option} }}");
+        match refusal {
+            Some(wants) => assert!(refused(&text).contains(wants), "{}", refused(&text)),
+            None => assert_eq!(imported(&text).profile, imported(&format!("{{ {load} }}")).profile),
+        }
     }
 }
 
 #[test]
-fn a_threshold_is_a_gate_only_where_the_record_has_its_figure() {
-    let gates = |metric: &str, expression: &str| {
-        let text =
-            format!(r#"{{ "vus": 1, "duration": "5s", "thresholds": {{ "{metric}": ["{expression}"] }} }}"#);
-        let Import { profile, remarks } = imported(&text);
-        let is_named = remarks
-            .iter()
-            .any(|remark| remark.contains(&format!("`{expression}`, which cannot be expressed")));
-        assert_eq!(profile.gates.is_empty(), is_named, "{remarks:#?}");
-        profile.gates.join(", ")
+fn every_threshold_is_a_gate_or_is_refused() {
+    let options = |metric: &str, expression: &str| {
+        format!(r#"{{ "vus": 1, "duration": "5s", "thresholds": {{ "{metric}": ["{expression}"] }} }}"#)
     };
     for (metric, expression, wants) in [
-        ("http_req_duration", "med <= 1.5", "*.default.response_p50_us <= 1.5ms"),
-        ("http_req_duration{expected_response:true}", "p(99.90) < 20", "*.default.response_p999_us < 20ms"),
-        ("iteration_duration", "p(99)!=5", "*.default.response_p99_us != 5ms"),
-        ("http_req_duration", "p(90)<20", ""),
-        ("http_req_duration", "avg<20", ""),
-        ("http_req_duration{status:200}", "p(95)<20", ""),
-        ("http_req_duration{scenario:other}", "p(95)<20", ""),
-        ("http_reqs", "rate>=500", "*.default.throughput_per_s >= 500"),
-        ("http_req_failed", "rate===0", "*.default.error_share == 0"),
-        ("http_req_failed", "rate<0.05", "*.default.error_share < 0.05"),
-        ("checks", "rate>0.9", ""),
+        ("http_req_duration", "med <= 1.5", "response_p50_us <= 1.5ms"),
+        ("http_req_duration{expected_response:true}", "p(99.90) < 20", "response_p999_us < 20ms"),
+        ("iteration_duration", "p(99)!=5", "response_p99_us != 5ms"),
+        ("http_req_duration", "p(90)<20", "response_p90_us < 20ms"),
+        ("http_req_duration", "p(99.99)<20", "response_p99.99_us < 20ms"),
+        ("http_req_duration", "p(75)<20", "response_p75_us < 20ms"),
+        ("http_req_duration", "p(100)<20", "response_max_us < 20ms"),
+        ("http_req_duration", "max<20", "response_max_us < 20ms"),
+        ("http_req_duration", "avg<20", "response_mean_us < 20ms"),
+        ("http_reqs", "rate>=500", "throughput_per_s >= 500"),
+        ("http_req_failed", "rate===0", "error_share == 0"),
+        ("http_req_failed", "rate<0.05", "error_share < 0.05"),
     ] {
-        assert_eq!(gates(metric, expression), wants, "{metric}: {expression}");
+        assert_eq!(imported(&options(metric, expression)).profile.gates, [format!("*.default.{wants}")]);
+    }
+    for (metric, expression, reason) in [
+        ("http_req_duration{status:200}", "p(95)<20", "a tag must be"),
+        ("http_req_duration{scenario:other}", "p(95)<20", "a tag must be"),
+        ("http_req_duration", "min<20", "a run has only"),
+        ("checks", "rate>0.9", "a run has only"),
+    ] {
+        let error = refused(&options(metric, expression));
+        assert!(error.contains(&format!("`{expression}`, which cannot be checked: {reason}")), "{error}");
     }
     let two = r#"{ "vus": 5, "stages": [{ "duration": "2s", "target": 5 }, { "duration": "2s", "target": 1 }],
         "thresholds": { "http_reqs": ["rate>10"] } }"#;
-    assert!(imported(two).profile.gates.is_empty(), "a rate over all phases says nothing of one");
+    assert!(refused(two).contains("several phases together"), "a rate over all phases says nothing of one");
 }

@@ -1,7 +1,7 @@
-//! Converts thresholds to gates, if the run record has a matching metric.
+//! Converts each threshold to gates, or refuses it.
 //!
-//! k6 evaluates a metric over the whole test, while a gate evaluates each phase. A bound on a percentile or a share
-//! that holds in every phase also holds overall, so such a gate is at least as strict. That is not true of a rate per
+//! k6 evaluates a metric over the whole test, while a gate evaluates each phase. A bound on a percentile, a mean or a
+//! share that holds in every phase also holds overall, so such a gate is at least as strict. That is not true of a rate per
 //! second, so a rate threshold becomes a gate only if it covers a single phase.
 
 use super::scenario::Scenario;
@@ -12,6 +12,11 @@ use crate::profile::document::{Item, Mapping};
 const OPERATORS: [(&str, &str); 7] =
     [("===", "=="), ("<=", "<="), (">=", ">="), ("==", "=="), ("!=", "!="), ("<", "<"), (">", ">")];
 
+const TAGS: &str = "a tag must be `expected_response:true`, or `scenario` with the name of one";
+const METRICS: &str = "a run has only the percentiles, `avg`, `med` and `max` of `http_req_duration` and `iteration_duration`, \
+    and the `rate` of `http_req_failed`, `http_reqs` and `iterations`";
+const SEVERAL_PHASES: &str = "it is about several phases together, and a gate judges each by itself";
+
 /// A parsed threshold like `p(95)<500`.
 struct Expression<'a> {
     method: &'a str,
@@ -19,7 +24,7 @@ struct Expression<'a> {
     limit: &'a str,
 }
 
-/// Converts the thresholds to gates. A threshold without a counterpart causes a remark, and a malformed one an error.
+/// Converts the thresholds to gates. One that is malformed or has no counterpart is an error.
 pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result<Vec<String>, ProfileError> {
     let Some(thresholds) = options.table("thresholds")? else { return Ok(Vec::new()) };
     let mut gates = Vec::new();
@@ -30,9 +35,10 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
             let text = match &item {
                 Item::One(text) => text,
                 Item::Table(threshold) => {
+                    threshold.refuse_unknown(&["threshold", "abortOnFail", "delayAbortEval"])?;
                     if threshold.flag("abortOnFail")? {
-                        threshold
-                            .remark("abortOnFail", "has no effect: gates are judged when the run is done");
+                        let message = "cannot be kept, since gates are judged when the load is over; take it out";
+                        return Err(threshold.about("abortOnFail", message));
                     }
                     threshold.text("threshold")?.ok_or_else(|| threshold.about("threshold", "is missing"))?
                 }
@@ -40,13 +46,11 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
             let expression = Expression::parse(text).ok_or_else(|| {
                 thresholds.about(key, &format!("has `{text}`, and wants one like `p(95)<500`"))
             })?;
-            match phases.as_deref().and_then(|phases| expression.gates(metric.trim(), phases)) {
-                Some(found) => gates.extend(found),
-                None => thresholds.remark(
-                    key,
-                    &format!("has `{text}`, which cannot be expressed as a gate and is not checked"),
-                ),
-            }
+            let refuse = |reason: &str| {
+                thresholds.about(key, &format!("has `{text}`, which cannot be checked: {reason}. Take it out, or use --gate"))
+            };
+            let phases = phases.as_deref().ok_or_else(|| refuse(TAGS))?;
+            gates.extend(expression.gates(metric.trim(), phases).map_err(refuse)?);
         }
     }
     Ok(gates)
@@ -84,28 +88,37 @@ impl<'a> Expression<'a> {
         if is_number && is_method { Some(Self { method, operator, limit }) } else { None }
     }
 
-    /// Writes this threshold on k6's `metric` as one gate for each of the `phases`. Returns `None` if no gate is
-    /// equivalent.
-    fn gates(&self, metric: &str, phases: &[&str]) -> Option<Vec<String>> {
+    /// Writes this threshold on k6's `metric` as one gate for each of the `phases`. The error says why no gate is
+    /// at least as strict.
+    fn gates(&self, metric: &str, phases: &[&str]) -> Result<Vec<String>, &'static str> {
         let Self { method, operator, limit } = self;
+        let is_throughput = matches!(metric, "http_reqs" | "iterations");
         let condition = match (metric, *method) {
             ("http_req_duration" | "iteration_duration", method) => {
-                let figure = match percentile(method)? {
-                    50.0 => "response_p50_us",
-                    95.0 => "response_p95_us",
-                    99.0 => "response_p99_us",
-                    99.9 => "response_p999_us",
-                    _ => return None,
-                };
-                format!("{figure} {operator} {limit}ms")
+                format!("response_{}_us {operator} {limit}ms", statistic(method).ok_or(METRICS)?)
             }
-            ("http_reqs" | "iterations", "rate") if phases.len() == 1 => {
-                format!("throughput_per_s {operator} {limit}")
-            }
+            (_, "rate") if is_throughput => format!("throughput_per_s {operator} {limit}"),
             ("http_req_failed", "rate") => format!("error_share {operator} {limit}"),
-            _ => return None,
+            _ => return Err(METRICS),
         };
-        Some(phases.iter().map(|phase| format!("*.{phase}.{condition}")).collect())
+        if phases.len() > 1 && (is_throughput || *operator == "!=") {
+            return Err(SEVERAL_PHASES);
+        }
+        Ok(phases.iter().map(|phase| format!("*.{phase}.{condition}")).collect())
+    }
+}
+
+/// What a gate calls a method of k6's durations. `None` if gates have no such figure.
+fn statistic(method: &str) -> Option<String> {
+    match method {
+        "avg" => Some("mean".to_owned()),
+        "max" => Some("max".to_owned()),
+        _ => match percentile(method)? {
+            0.0 => None,
+            99.9 => Some("p999".to_owned()),
+            100.0 => Some("max".to_owned()),
+            percentile => Some(format!("p{percentile}")),
+        },
     }
 }
 

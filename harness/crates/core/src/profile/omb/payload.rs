@@ -3,7 +3,7 @@
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
-use super::Differences;
+use crate::envelope;
 use crate::profile::document::Mapping;
 use crate::profile::{Payload, ProfileError};
 use crate::units::Size;
@@ -16,7 +16,6 @@ const POOL_BYTES_MIN: u64 = 64 << 10;
 pub(super) fn read(
     table: &Mapping<'_>,
     workload: &str,
-    differences: &mut Differences<'_>,
 ) -> Result<Payload, ProfileError> {
     if table.has("messageSizeDistribution") {
         let message = "has no counterpart, as all messages of a phase have one size; say it as `messageSize`";
@@ -24,14 +23,14 @@ pub(super) fn read(
     }
     let size = u64::from(table.number("messageSize")?.unwrap_or(0));
     if table.flag("useRandomizedPayloads")? {
-        if table
-            .number("randomizedPayloadPoolSize")?
-            .is_some_and(|bodies| u64::from(bodies) * size < POOL_BYTES_MIN)
-        {
-            differences
-                .note("randomizedPayloadPoolSize", "runs as a larger pool, whose messages compress less");
-        }
         let random_ratio = table.share("randomBytesRatio")?.unwrap_or(0.0);
+        let least = POOL_BYTES_MIN.div_ceil(size.max(1));
+        // Without random bytes, all bodies are alike in any pool.
+        let is_pool_small = table.number("randomizedPayloadPoolSize")?.is_some_and(|bodies| u64::from(bodies) < least);
+        if is_pool_small && random_ratio > 0.0 && size >= envelope::LEN as u64 {
+            let message = format!("lets a compressor find whole messages again, which ours never does; raise it to {least}");
+            return Err(table.about("randomizedPayloadPoolSize", &message));
+        }
         return Ok(Payload::Random { size: Size(size), random_ratio });
     }
     let Some(file) = table.text("payloadFile")? else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Differences, FORK_KEYS};
+use super::FORK_KEYS;
 use crate::profile::document::Mapping;
 use crate::profile::import::{closed_phase, open_phase};
 use crate::profile::{Consumers, Phase, Profile, ProfileError, RateShape};
@@ -21,6 +21,8 @@ const TOP_SPEED_IN_FLIGHT: std::ops::RangeInclusive<u32> = 500..=5_000;
 const SEARCH_START: (u32, Duration) = (1_000, Duration::from_secs(5));
 /// OMB waits for a backlog to drain for as long as it takes.
 const BACKLOG_DRAIN_DEADLINE: Duration = Duration::from_secs(600);
+/// Under load, a large backlog may also take so many times as long to drain as to build.
+const DRAIN_FACTOR_MAX: u32 = 4;
 
 /// What all phases of a workload offer.
 #[derive(Clone, Copy)]
@@ -44,7 +46,6 @@ impl Load {
 pub(super) fn add(
     table: &Mapping<'_>,
     profile: &mut Profile,
-    differences: &mut Differences<'_>,
 ) -> Result<(), ProfileError> {
     let is_from_fork = FORK_KEYS.iter().any(|key| table.has(key));
     let warmup_default = if is_from_fork { FORK_WARMUP_MINUTES } else { WARMUP_MINUTES };
@@ -79,9 +80,11 @@ pub(super) fn add(
         phases.push(Phase { measured: false, ..load.phase("warmup", minutes(warmup)) });
     }
     if backlog_gib > 0 {
-        let build = build(table, rate, backlog_gib, profile.workload.groups, differences)?;
+        let build = build(table, rate, backlog_gib, profile.workload.groups)?;
         phases.push(Phase { consumers: Consumers::Paused, ..load.phase("build", build) });
-        phases.push(load.phase("drain", minutes(measured)));
+        // OMB goes on producing until the backlog has drained, and then for the test's duration.
+        let longest = build.0.saturating_mul(DRAIN_FACTOR_MAX).max(BACKLOG_DRAIN_DEADLINE) + minutes(measured).0;
+        phases.push(Phase { end_after_drain: Some(minutes(measured)), ..load.phase("drain", Span(longest)) });
         profile.drain_deadline = Span(BACKLOG_DRAIN_DEADLINE);
     } else {
         phases.push(load.phase(if is_top_speed { "top-speed" } else { "steady" }, minutes(measured)));
@@ -97,18 +100,20 @@ fn minutes(count: u32) -> Span {
     Span(Duration::from_secs(60 * u64::from(count)))
 }
 
-/// Returns how long consumers must pause for a backlog of `gib` GiB to build up at `rate` messages per second. Also
-/// notes the backlog settings that have no effect here.
+/// Returns how long consumers must pause for a backlog of `gib` GiB to build up at `rate` messages per second. Refuses
+/// the backlog settings that cannot be kept.
 fn build(
     table: &Mapping<'_>,
     rate: u32,
     gib: u32,
     groups: u16,
-    differences: &mut Differences<'_>,
 ) -> Result<Span, ProfileError> {
+    if groups == 0 {
+        return Err(table.about("consumerBacklogSizeGB", "needs a subscription with consumers, which drain it"));
+    }
     let message_bytes = u64::from(table.number("messageSize")?.unwrap_or(0)).max(1);
     // A message counts towards the backlog once per group.
-    let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups).max(1);
+    let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups);
     let length = Span(Duration::from_secs(messages.div_ceil(u64::from(rate))));
     let message = format!(
         "is the backlog after {length} without consumers; a memory queue needs `capacity = {messages}` \
@@ -116,12 +121,12 @@ fn build(
     );
     table.remark("consumerBacklogSizeGB", &message);
     if table.share("backlogDrainRatio")?.is_some_and(|ratio| ratio < 1.0) {
-        let message = "has no effect: a backlog is drained when only the live load is outstanding";
-        differences.note("backlogDrainRatio", message);
+        let message = "must be 1, since a backlog is drained when only the live load is outstanding";
+        return Err(table.about("backlogDrainRatio", message));
     }
     if table.text("drainProducerRate")?.is_some_and(|rate| rate != "-1") {
-        let message = "has no effect; give the phase `drain` a rate of its own in the profile";
-        differences.note("drainProducerRate", message);
+        let message = "cannot be kept; take it out, and give `--set phase.drain.rate=RATE`";
+        return Err(table.about("drainProducerRate", message));
     }
     Ok(length)
 }

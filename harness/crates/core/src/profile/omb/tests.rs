@@ -42,32 +42,17 @@ fn a_workload_becomes_an_equivalent_profile() {
 }
 
 #[test]
-fn unsupported_keys_are_reported_with_their_line() {
-    for (from, to, wants) in [
-        (
-            "producerRate: 2_000",
-            "producerate: 5",
-            "20: `producerate` is unknown and ignored (did you mean `producerRate`?)",
-        ),
-        ("PoolSize: 256", "PoolSize: 2", "14: `randomizedPayloadPoolSize` runs as a larger pool"),
-        ("topics: 2\n", "existingTopicList: [a, b, c]\n", "7: `existingTopicList` is taken as `topics: 3`"),
-        ("name:", "later: { a: [1, 2] }\nname:", "5: `later` is unknown"),
-        ("topics: 2\n", "topics: 1000000\n", "7: `topics` is 1000000, and runs as 5000"),
-        (
-            "producersPerTopic: 3",
-            "producersPerTopic: 6000",
-            "17: `producersPerTopic` is 6000, and runs as 5000",
-        ),
-    ] {
-        let remarks = imported(&ORDERS.replacen(from, to, 1)).remarks;
-        let wants = format!("orders.yaml, line {wants}");
-        assert!(remarks.iter().any(|remark| remark.starts_with(&wants)), "wanted {wants:?}: {remarks:#?}");
-    }
-}
-
-#[test]
 fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
     for (from, to, wants) in [
+        ("producerRate", "producerate", ", line 20: `producerate` is unknown (did you mean `producerRate`?)"),
+        ("PoolSize: 256", "PoolSize: 2", ", line 14: `randomizedPayloadPoolSize` lets a compressor"),
+        ("topics: 2\n", "existingTopicList: [a, b, c]\n", ", line 7: `existingTopicList` cannot be kept"),
+        ("topics: 2\n", "topics: 1000000\n", ", line 7: `topics` is 1000000; lower it to 5000"),
+        ("sPerTopic: 3", "sPerTopic: 6000", ", line 17: `producersPerTopic` is 6000; lower it to 5000"),
+        ("sPerTopic: 3", "sPerTopic: 501", ", line 9: `keyDistributor` has 10000 keys"),
+        ("SizeGB: 0", "SizeGB: 1\nbacklogDrainRatio: 0.9", ", line 22: `backlogDrainRatio` must be 1"),
+        ("SizeGB: 0", "SizeGB: 1\ndrainProducerRate: 5", ", line 22: `drainProducerRate` cannot be kept"),
+        ("messageSize: 512", "messageSizeDistribution: { a: 3 }", ", line 11: `messageSizeDistribution` has no"),
         ("topics: 2\n", "", ": `topics` must be 1 to 10000"),
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: -2\n", ", line 7: `topics` must be a whole number"),
@@ -102,16 +87,6 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
 }
 
 #[test]
-fn a_refusal_names_the_misspelt_key_that_may_be_its_cause() {
-    let error = import(&ORDERS.replace("messageSize", "mesageSize"), "orders.yaml").unwrap_err().to_string();
-    let cause = "line 11: `mesageSize` is unknown and ignored (did you mean `messageSize`?)";
-    assert!(error.contains("`messageSize` must be at least 48B") && error.contains(cause), "{error}");
-    let by_size = ORDERS.replace("messageSize: 512", "messageSizeDistribution: { \"0-256\": 3 }");
-    let error = import(&by_size, "orders.yaml").unwrap_err().to_string();
-    assert!(error.contains("line 11: `messageSizeDistribution` has no counterpart"), "{error}");
-}
-
-#[test]
 fn values_are_read_as_yaml_has_them_and_names_in_any_script() {
     let text = ORDERS
         .replace("useRandomizedPayloads: true", "useRandomizedPayloads: True")
@@ -137,7 +112,7 @@ fn an_alias_stands_for_its_value() {
 fn a_merge_key_adds_what_the_table_does_not_say_itself() {
     for topics in [
         "<<: { topics: 2 }\n",
-        "usual: &usual { topics: 2, messageSize: 99 }\n<<: *usual\n",
+        "x-usual: &usual { topics: 2, messageSize: 99 }\n<<: *usual\n",
         "<<: [{ topics: 2 }, { topics: 3 }]\n",
         "<<: { topics: 2, payloadFile: absent.data }\npayloadFile:\n",
         // A key without a value is no repetition.
@@ -180,9 +155,10 @@ fn a_backlog_is_built_by_pausing_consumers_and_then_drained() {
         [
             ("warmup", Consumers::Running, minutes(1)),
             ("build", Consumers::Paused, build),
-            ("drain", Consumers::Running, minutes(1)),
+            ("drain", Consumers::Running, minutes(11)),
         ]
     );
+    assert_eq!(profile.phases[2].end_after_drain, Some(minutes(1)));
     assert!(remarks.iter().any(|remark| remark.contains("`capacity = 1048576`")), "{remarks:#?}");
     let error = import(&text.replace("Rate: 8192", "Rate: 0"), "b.yaml").unwrap_err().to_string();
     assert!(error.contains("`producerRate` must be over 0"), "{error}");
@@ -203,18 +179,9 @@ fn no_rate_is_a_search_and_ten_million_is_top_speed() {
 }
 
 #[test]
-fn thousands_of_clients_are_kept_and_the_profile_tells_of_a_cut() {
-    let with_topics = |topics: &str| {
-        imported(&ORDERS.replace("KEY_ROUND_ROBIN", "NO_KEY").replace("topics: 2\n", topics)).profile
-    };
-    let whole = with_topics("topics: 3000\n");
-    assert_eq!((whole.workload.all_producers(), whole.differences), (9_000, Vec::new()));
-    let cut = with_topics("topics: 20000\n");
-    assert_eq!(
-        cut.differences,
-        ["`topics` is 20000, and runs as 5000", "`producersPerTopic` is 3, and runs as 2"]
-    );
-    assert_eq!(Profile::parse(&toml::to_string(&cut).unwrap(), "shown").unwrap(), cut);
+fn thousands_of_clients_are_kept() {
+    let text = ORDERS.replace("KEY_ROUND_ROBIN", "NO_KEY").replace("topics: 2\n", "topics: 3000\n");
+    assert_eq!(imported(&text).profile.workload.all_producers(), 9_000);
 }
 
 #[test]
