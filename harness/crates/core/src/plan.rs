@@ -44,12 +44,12 @@ impl Shard {
 
     /// Converts a slot's number within this shard to its number in the whole plan.
     #[inline]
-    fn slot_in_whole_plan(self, own_slot: u64) -> u64 {
+    pub(crate) fn slot_in_whole_plan(self, own_slot: u64) -> u64 {
         own_slot * u64::from(self.of) + u64::from(self.index)
     }
 
     /// Returns how many of `total` slots or messages this shard gets when they are dealt out to the shards in turn.
-    fn share(self, total: u64) -> u64 {
+    pub(crate) fn share(self, total: u64) -> u64 {
         let shards = u64::from(self.of);
         let gets_one_more = u64::from(self.index) < total % shards;
         total / shards + u64::from(gets_one_more)

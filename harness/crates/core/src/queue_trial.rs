@@ -216,8 +216,8 @@ impl QueueTrial<'_> {
     ) -> anyhow::Result<PassResult> {
         // Notes why the service failed, if it does, and then stops the trial.
         let failure = Failure::new(self.stop);
-        let TrialConfig { profile, trial_id, shard, .. } = &self.spec;
-        let opening = Service::open(config, broker, profile, *trial_id, *shard, failure.clone());
+        let TrialConfig { profile, seed, trial_id, shard, .. } = &self.spec;
+        let opening = Service::open(config, broker, profile, *seed, *trial_id, *shard, failure.clone());
         let opened = block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
         // `erase_receivers` wraps the service as the trial's only `Topic`.

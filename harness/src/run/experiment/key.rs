@@ -287,15 +287,17 @@ fn find_element(profile: &Profile, list: &str, name: &str) -> Result<usize, Stri
     }
 }
 
-/// Returns the indices of the phases that `key` applies to when the user names no phase: the open ones for a rate, the
-/// closed ones for `in_flight`, and otherwise the measured ones. Fails if none of those phases is measured.
+/// Returns the indices of the phases that `key` applies to when the user names no phase: the open ones but no pause
+/// for a rate, the closed ones for `in_flight`, and otherwise the measured ones. Fails if none of those phases is measured.
 fn phases_for(key: &str, profile: &Profile) -> Result<Vec<usize>, String> {
     let (kind, is_meant): (_, fn(&Phase) -> bool) = match key {
-        "rate" | "arrivals" => ("open", |phase| phase.model == Model::Open),
+        "rate" | "arrivals" => ("open", |phase| phase.model == Model::Open && !phase.only_consumes()),
         "in_flight" => ("closed", |phase| phase.model == Model::Closed),
         _ => ("measured", |phase| phase.measured),
     };
-    if !profile.phases.iter().any(|phase| phase.measured && is_meant(phase)) {
+    // A measured pause drains what the phases before it have sent, so their rate matters too.
+    let is_shaped = |phase: &Phase| is_meant(phase) || kind == "open" && phase.only_consumes();
+    if !profile.phases.iter().any(|phase| phase.measured && is_shaped(phase)) {
         return Err(format!("{key} is for {kind} phases, and profile {} measures none", profile.name));
     }
     Ok(indices_where(&profile.phases, is_meant))

@@ -67,7 +67,7 @@ pub(crate) const KEY_FLAGS: &[KeyFlag] = &[
     KeyFlag {
         key: "rate",
         value_name: "RATE",
-        help: "Rate of every open phase, like `500/s`",
+        help: "Rate of every open phase but a pause, like `500/s`",
         read: quantity::<Rate>,
         also_for: ALL_SYSTEMS,
         ..COUNT

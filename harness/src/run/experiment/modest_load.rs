@@ -25,7 +25,7 @@ pub(super) fn as_flag(rate: Rate) -> Assignment {
     Assignment::new("rate", rate.to_string().into(), Origin::Flag)
 }
 
-/// Gives every open phase of the profile this rate.
+/// Gives every open phase of the profile that sends this rate.
 pub(crate) fn set_rate(profile: &mut Profile, rate: Rate) -> anyhow::Result<()> {
     assignment::apply(&[as_flag(rate)], profile, &mut [])?;
     Ok(profile.check()?)

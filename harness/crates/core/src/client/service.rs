@@ -21,6 +21,7 @@ use queuebench_queue::{
     QueueConfig, QueueError, SingleQueue, Statistics, SubscribeOptions,
 };
 
+use self::lines::Lines;
 use super::program::{Failure, Role};
 use crate::clock::{self, Nanos};
 use crate::description::service::{NAME, ServiceConfig};
@@ -30,6 +31,7 @@ use crate::profile::{MessageSet, Profile, Values, uuid_of};
 mod displacement;
 mod fields;
 mod ids;
+mod lines;
 mod matching;
 mod observers;
 mod passing;
@@ -92,6 +94,7 @@ pub(crate) struct Service {
     pub(crate) observers: Mutex<Observers>,
     queue: SingleQueue,
     messages: Arc<MessageSet>,
+    lines: Arc<Lines>,
     trial_id: u64,
 }
 
@@ -101,6 +104,7 @@ impl Service {
         config: &ServiceConfig,
         broker: &QueueConfig,
         profile: &Profile,
+        seed: u64,
         trial_id: u64,
         shard: Shard,
         failure: Failure,
@@ -128,6 +132,7 @@ impl Service {
             observers: Mutex::new(observers),
             queue,
             messages: Arc::new(messages),
+            lines: Arc::new(Lines::new(profile, seed, shard)?),
             trial_id,
         })
     }
@@ -141,11 +146,12 @@ impl Service {
         Senders::new(ids, &self.messages.message(0, &mut Values::new(ids.first)))
     }
 
-    /// What the user can search the service's logs for: the message's `{{id}}`, or else its `{{uuid}}`.
+    /// What the user can search the service's logs for: the message's `{{id}}`, or its `{{uuid}}` if the file's first
+    /// message has only that.
     pub(crate) fn id_as_sent(&self, producer: u16, sequence: u64) -> String {
         let ids = self.under_way.ids;
         let id = ids.id_of(producer, sequence);
-        let message = self.messages.message(id - ids.first, &mut Values::new(id));
+        let message = self.messages.message(0, &mut Values::new(id));
         let mut parts =
             message.headers.iter().map(|(_, value)| value).chain([&message.key, &message.payload]);
         let digits = id.to_string();

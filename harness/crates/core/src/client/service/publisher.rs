@@ -12,6 +12,7 @@ use queuebench_queue::{
     Completions, Outcome, PublishError, Publisher, Queue, QueueError, SingleQueue, Submitted, Token,
 };
 
+use super::lines::Lines;
 use super::{Sent, Service, UnderWay};
 use crate::description::service::NAME;
 use crate::envelope::{Envelope, Received};
@@ -22,6 +23,7 @@ pub(crate) struct ServicePublisher {
     client: <SingleQueue as Queue>::Publisher,
     outcomes: Arc<Outcomes>,
     messages: Arc<MessageSet>,
+    lines: Arc<Lines>,
     id_header: Option<&'static str>,
     trial_id: u64,
 }
@@ -72,6 +74,7 @@ impl ServicePublisher {
             client: service.queue.publisher(sink).await?,
             outcomes,
             messages: Arc::clone(&service.messages),
+            lines: Arc::clone(&service.lines),
             id_header: service.config.terms().id_header,
             trial_id: service.trial_id,
         })
@@ -80,7 +83,7 @@ impl ServicePublisher {
     /// The user's message for a planned one. That gives its key to a message that has none.
     fn exchange(&self, sent: Sent, planned: Message) -> Message {
         let ids = self.outcomes.under_way.ids;
-        let mut message = self.messages.message(ids.number(sent), &mut Values::new(ids.id(sent)));
+        let mut message = self.messages.message(self.lines.take(), &mut Values::new(ids.id(sent)));
         if message.key.is_empty() {
             message.key = planned.key;
         }
