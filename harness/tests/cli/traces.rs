@@ -43,7 +43,8 @@ fn a_duration_that_cuts_a_trace_is_refused() {
     std::fs::write(dir.path().join("flights.csv"), format!("at,airport,note\n{csv}")).unwrap();
     for command in [["profiles", "check", "quick.toml"], ["run", "quick.toml", "--dry-run"]] {
         // At five times the pace, a record is due every 200 ms.
-        let wants = "`phase[0].duration` ends the phase after 3 of the trace's 10 messages, which take 1980ms";
+        let wants =
+            "`phase[0].duration` ends the phase after 3 of the trace's 10 messages, which take 1980ms";
         assert_fails(&queuebench(dir.path(), &command), 2, wants);
     }
 }

@@ -243,7 +243,13 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
             _ => continue,
         };
         let duration = Span(phase.duration.0.min(longest));
-        phases.push(Phase { rate, duration, consumers: Consumers::Running, end_after_drain: None, ..phase.clone() });
+        phases.push(Phase {
+            rate,
+            duration,
+            consumers: Consumers::Running,
+            end_after_drain: None,
+            ..phase.clone()
+        });
     }
     if phases.is_empty() {
         return None;

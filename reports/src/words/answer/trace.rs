@@ -12,7 +12,10 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
     let Some(length) = of_trace.and_then(|input| input["messages"].as_u64()) else { return Vec::new() };
     let mut sentences = Vec::new();
     for planned in &run.profile.phases {
-        if !planned.is_measured || run.only_consumes_in(&planned.name) || !plays_trace(&planned.as_written, profile) {
+        if !planned.is_measured
+            || planned.peak_per_s == Some(0.0)
+            || !plays_trace(&planned.as_written, profile)
+        {
             continue;
         }
         // A request that timed out has a response time too.

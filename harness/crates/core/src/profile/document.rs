@@ -91,7 +91,8 @@ impl<'a> Mapping<'a> {
             return Ok(());
         };
         let hint = did_you_mean(key, known.iter().copied());
-        Err(self.about(key, &format!("is unknown{hint}; take it out, or put `{USERS_OWN}` before it to skip it")))
+        Err(self
+            .about(key, &format!("is unknown{hint}; take it out, or put `{USERS_OWN}` before it to skip it")))
     }
 
     /// Records one remark that lists which of the keys in `idle` this table has, and says that they have no effect.

@@ -73,7 +73,9 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
         let key = if options.has("results") { "results" } else { "root_group" };
         return Err(options.about(key, "belongs to a k6 result; give the options that the test was run with"));
     }
-    options.refuse_unknown(&[&SHORTCUTS[..], &["scenarios", "thresholds"], &limits::KEYS, &WITHOUT_EFFECT].concat())?;
+    options.refuse_unknown(
+        &[&SHORTCUTS[..], &["scenarios", "thresholds"], &limits::KEYS, &WITHOUT_EFFECT].concat(),
+    )?;
     options.remark_no_effect(&WITHOUT_EFFECT);
     let scenarios = in_sequence(scenarios(options)?)?;
     limits::check(options, &scenarios)?;

@@ -85,7 +85,8 @@ fn workload(table: &Mapping<'_>, path: &str) -> Result<Workload, ProfileError> {
     }
     let existing = table.items("existingTopicList")?.len();
     if existing > 0 {
-        let message = format!("cannot be kept, since every trial makes topics of its own; say `topics: {existing}`");
+        let message =
+            format!("cannot be kept, since every trial makes topics of its own; say `topics: {existing}`");
         return Err(table.about("existingTopicList", &message));
     }
     for key in ["subscriptionsPerTopic", "consumerPerSubscription"].into_iter().filter(|key| !table.has(key))

@@ -93,7 +93,11 @@ impl RateTable {
         } else if is_spike {
             Some(RateShape::Spike { base: base?, peak: peak?, at: at?, lasts: lasts? })
         } else if trace.is_some() {
-            Some(RateShape::Trace(TracePace { speed: speed.unwrap_or(1.0), repeat: repeat.unwrap_or(false), is_partial: partial.unwrap_or(false) }))
+            Some(RateShape::Trace(TracePace {
+                speed: speed.unwrap_or(1.0),
+                repeat: repeat.unwrap_or(false),
+                is_partial: partial.unwrap_or(false),
+            }))
         } else {
             steps.map(RateShape::Steps)
         }

@@ -140,19 +140,23 @@ mod tests {
             ("rate = '7/s'\npayload = '64B'", "`phase[0].duration` is missing"),
             ("rate = '1k/s'", "line 6: `phase[0].rate` plays the trace in 3ms"),
             ("rate = { trace = 'own-pace', speed = 1e-30 }", "a phase lasts from 10ms to a week"),
-            ("rate = '1/s'\n[[fault]]\nkind = 'kill'\nat = '3s'", "line 9: `fault[0].at` and duration must end"),
+            (
+                "rate = '1/s'\n[[fault]]\nkind = 'restart'\nat = '3s'",
+                "line 9: `fault[0].at` and duration must end",
+            ),
         ] {
             let error = planned(&times, keys).unwrap_err();
             assert!(error.contains(wants), "{keys}: {error}");
         }
-        planned(&times, "rate = '1/s'\n[[fault]]\nkind = 'kill'\nat = '2s'").unwrap();
+        planned(&times, "rate = '1/s'\n[[fault]]\nkind = 'restart'\nat = '2s'").unwrap();
     }
 
     #[test]
     fn a_duration_cuts_a_trace_only_if_the_rate_asks_for_it() {
         let times = ["10", "10.5", "13"];
         let error = planned(&times, &format!("{OWN_PACE}\nduration = '3s'")).unwrap_err();
-        let wants = "line 7: `phase[0].duration` ends the phase after 2 of the trace's 3 messages, which take 4s";
+        let wants =
+            "line 7: `phase[0].duration` ends the phase after 2 of the trace's 3 messages, which take 4s";
         assert!(error.contains(wants), "{error}");
         for (keys, count) in [
             ("rate = { trace = 'own-pace' }\nduration = '3001ms'", 3),
@@ -169,8 +173,14 @@ mod tests {
         let due_ms = |times: &[&str]| planned(times, OWN_PACE).unwrap().1;
         assert_eq!(due_ms(&["7", "7", "7", "7", "9", "9"]), [0, 250, 500, 750, 2_000, 2_500]);
         assert_eq!(due_ms(&["7", "7", "7.5", "7.5"]), [0, 0, 500, 500], "the trace has finer times");
-        assert_eq!(due_ms(&["2024-05-01 10:00", "2024-05-01 10:00", "2024-05-01 10:01"]), [0, 30_000, 60_000]);
-        assert_eq!(due_ms(&["2024-05-01 10:00:00", "2024-05-01 10:00:00", "2024-05-01 10:01:00"]), [0, 500, 60_000]);
+        assert_eq!(
+            due_ms(&["2024-05-01 10:00", "2024-05-01 10:00", "2024-05-01 10:01"]),
+            [0, 30_000, 60_000]
+        );
+        assert_eq!(
+            due_ms(&["2024-05-01 10:00:00", "2024-05-01 10:00:00", "2024-05-01 10:01:00"]),
+            [0, 500, 60_000]
+        );
     }
 
     #[test]
@@ -179,7 +189,10 @@ mod tests {
         for stray in ["-1", "0", "4102444800"] {
             let times = ["1700000000", stray, "1700000001", "1700000002"];
             let error = planned(&times, looped).unwrap_err();
-            assert!(error.contains("line 3: its time lies more than a year from those of 3 other"), "{error}");
+            assert!(
+                error.contains("line 3: its time lies more than a year from those of 3 other"),
+                "{error}"
+            );
             planned(&times, "rate = '1/s'").unwrap();
         }
         planned(&["-1", "0", "1"], looped).unwrap();

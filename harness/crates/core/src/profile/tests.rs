@@ -226,7 +226,11 @@ fn an_error_names_the_line_the_key_and_the_valid_values() {
         ("duration = \"5s\"", "duration = \"5\"", "its unit is missing"),
         ("name = \"steady\"", "name = \"warmup\"", "line 17: `phase[1].name` must be unique"),
         ("name = \"steady\"", "name = \"delivery\"", "line 17: `phase[1].name` must not be `delivery`"),
-        ("duration = \"5s\"", "", "`phase[1].duration` is missing or zero; add a line such as `duration = \"10s\"`"),
+        (
+            "duration = \"5s\"",
+            "",
+            "`phase[1].duration` is missing or zero; add a line such as `duration = \"10s\"`",
+        ),
         ("payload = \"256B\"", "", "missing field `payload` (add a line such as"),
         ("trials = 3", "trials =\u{a0}3", "no-break space"),
         ("trials = 3", "```toml", "Markdown fence"),

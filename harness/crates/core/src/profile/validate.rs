@@ -17,7 +17,10 @@ pub(super) struct Problem {
 impl Problem {
     /// A problem with the `key` of the phase at `index`.
     pub(super) fn in_phase(index: usize, key: &str, message: String) -> Self {
-        Self { path: vec![Step::Key("phase".to_owned()), Step::Index(index), Step::Key(key.to_owned())], message }
+        Self {
+            path: vec![Step::Key("phase".to_owned()), Step::Index(index), Step::Key(key.to_owned())],
+            message,
+        }
     }
 }
 
@@ -299,7 +302,11 @@ fn check_phase_consumers(profile: &Profile, index: usize, rules: &mut Rules) {
             [.., before, last] if before.consumers != Consumers::Running && profile.consumes_in(last)
         );
         let is_last = index + 1 == profile.phases.len();
-        rules.require(drains && is_last, &path, "is for a last phase whose consumers were paused or absent before");
+        rules.require(
+            drains && is_last,
+            &path,
+            "is for a last phase whose consumers were paused or absent before",
+        );
         rules.require(after < profile.phases[index].duration.0, &path, "must be shorter than the `duration`");
     }
     if consumers == Consumers::Absent {

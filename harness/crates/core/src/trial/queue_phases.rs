@@ -174,7 +174,12 @@ impl<'a> QueuePhases<'a> {
 
     /// Awaits the `load` of a phase in which consumers receive. If they were paused before, it resumes them and times
     /// how they drain the backlog.
-    async fn run_with_consumers(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>, emit: &dyn Fn(Event)) -> PhaseEnd {
+    async fn run_with_consumers(
+        &self,
+        order: &PhaseOrder,
+        load: impl Future<Output = PhaseEnd>,
+        emit: &dyn Fn(Event),
+    ) -> PhaseEnd {
         let resumed = Resumed {
             at: clock::now(),
             due_before: self.due_so_far.get(),

@@ -41,7 +41,8 @@ impl Lines {
     /// Returns the number of the next message, counted over all passes through the file.
     pub(super) fn take(&self) -> u64 {
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
-        let start = self.starts.iter().rfind(|start| start.of_this_shard <= taken).copied().unwrap_or_default();
+        let start =
+            self.starts.iter().rfind(|start| start.of_this_shard <= taken).copied().unwrap_or_default();
         start.of_all_shards + self.shard.slot_in_whole_plan(taken - start.of_this_shard)
     }
 }

@@ -7,12 +7,15 @@ use crate::profile::{Phase, ProfileError, RateShape};
 pub(super) const KEYS: [&str; 5] =
     ["rps", "minIterationDuration", "executionSegment", "noConnectionReuse", "noVUConnectionReuse"];
 
-const STATE_THE_RATE: &str = "take it out, and state the rate in a scenario with the executor constant-arrival-rate";
+const STATE_THE_RATE: &str =
+    "take it out, and state the rate in a scenario with the executor constant-arrival-rate";
 
 pub(super) fn check(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result<(), ProfileError> {
     for key in ["noConnectionReuse", "noVUConnectionReuse"] {
         if options.flag(key)? {
-            return Err(options.about(key, "cannot be kept, since a producer keeps its connection; take it out"));
+            return Err(
+                options.about(key, "cannot be kept, since a producer keeps its connection; take it out")
+            );
         }
     }
     if options.text("executionSegment")?.is_some_and(|segment| !["0:1", "1", "100%"].contains(&segment)) {

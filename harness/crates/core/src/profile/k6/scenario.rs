@@ -198,7 +198,10 @@ impl<'a> Scenario<'a> {
         if !self.has_steps {
             return None;
         }
-        Some(format!("the users of scenario `{}` ramp in up to {RAMP_STEPS} steps with the same mean", self.name))
+        Some(format!(
+            "the users of scenario `{}` ramp in up to {RAMP_STEPS} steps with the same mean",
+            self.name
+        ))
     }
 
     /// Tells the user, in a remark about `key`, that the imported users do not sleep between their requests.

@@ -48,7 +48,9 @@ fn scenarios_become_phases_and_thresholds_gates() {
         ]
     );
     let [remark] = &remarks[..] else { panic!("{remarks:#?}") };
-    assert!(remark.starts_with("load.json, line 15: `scenarios.crowd.vus` counts users who send again as soon"));
+    assert!(
+        remark.starts_with("load.json, line 15: `scenarios.crowd.vus` counts users who send again as soon")
+    );
     let shown = toml::to_string(&profile).unwrap();
     assert_eq!(Profile::parse(&shown, "shown").unwrap(), profile, "what `profiles show` prints can be run");
 }
@@ -75,7 +77,10 @@ fn shortcuts_stand_for_one_scenario() {
         ],
         "a ramp is one in steps, each as many as there are in its middle"
     );
-    assert_eq!(profile.differences, ["the users of scenario `default` ramp in up to 4 steps with the same mean"]);
+    assert_eq!(
+        profile.differences,
+        ["the users of scenario `default` ramp in up to 4 steps with the same mean"]
+    );
 }
 
 #[test]
@@ -104,10 +109,14 @@ fn open_stages_and_their_pauses_stay_on_one_clock() {
     assert!(profile.phases.iter().all(|phase| phase.measured != phase.only_consumes()));
 
     // A pause beside a closed phase is kept too, but none before the first message.
-    let later = CLIMB.replace("\"30s\"", "\"36s\"").replace("\"startRate\"", "\"startTime\": \"1s\", \"startRate\"");
+    let later =
+        CLIMB.replace("\"30s\"", "\"36s\"").replace("\"startRate\"", "\"startTime\": \"1s\", \"startRate\"");
     let phases = imported(&later).profile.phases;
     let names: Vec<_> = phases.iter().map(|phase| &*phase.name).collect();
-    assert_eq!((names, phases[2].duration), (vec!["climb-1", "climb-2", "crowd-pause", "crowd"], seconds(5.0)));
+    assert_eq!(
+        (names, phases[2].duration),
+        (vec!["climb-1", "climb-2", "crowd-pause", "crowd"], seconds(5.0))
+    );
 }
 
 #[test]
@@ -236,7 +245,8 @@ fn options_of_the_script_only_get_a_remark() {
 #[test]
 fn a_limit_on_the_load_is_kept_or_refused() {
     let users = "vus: 10, duration: 2s";
-    let arrivals = "scenarios: { a: { executor: constant-arrival-rate, rate: 20, duration: 2s, maxVUs: 10 } }";
+    let arrivals =
+        "scenarios: { a: { executor: constant-arrival-rate, rate: 20, duration: 2s, maxVUs: 10 } }";
     for (load, option, refusal) in [
         (users, "rps: 20", Some("`rps` allows 20/s, and phase `default` could send faster")),
         (users, "minIterationDuration: 1s", Some("allows the users of phase `default` 10.0/s")),

@@ -37,7 +37,8 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
                 Item::Table(threshold) => {
                     threshold.refuse_unknown(&["threshold", "abortOnFail", "delayAbortEval"])?;
                     if threshold.flag("abortOnFail")? {
-                        let message = "cannot be kept, since gates are judged when the load is over; take it out";
+                        let message =
+                            "cannot be kept, since gates are judged when the load is over; take it out";
                         return Err(threshold.about("abortOnFail", message));
                     }
                     threshold.text("threshold")?.ok_or_else(|| threshold.about("threshold", "is missing"))?
@@ -47,7 +48,10 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
                 thresholds.about(key, &format!("has `{text}`, and wants one like `p(95)<500`"))
             })?;
             let refuse = |reason: &str| {
-                thresholds.about(key, &format!("has `{text}`, which cannot be checked: {reason}. Take it out, or use --gate"))
+                thresholds.about(
+                    key,
+                    &format!("has `{text}`, which cannot be checked: {reason}. Take it out, or use --gate"),
+                )
             };
             let phases = phases.as_deref().ok_or_else(|| refuse(TAGS))?;
             gates.extend(expression.gates(metric.trim(), phases).map_err(refuse)?);

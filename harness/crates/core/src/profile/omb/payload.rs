@@ -13,10 +13,7 @@ const POOL_BYTES_MIN: u64 = 64 << 10;
 
 /// Converts OMB's settings for the message body to a payload: random bytes, or a file. `workload` is the path of the
 /// workload's file, near which the payload file is looked for.
-pub(super) fn read(
-    table: &Mapping<'_>,
-    workload: &str,
-) -> Result<Payload, ProfileError> {
+pub(super) fn read(table: &Mapping<'_>, workload: &str) -> Result<Payload, ProfileError> {
     if table.has("messageSizeDistribution") {
         let message = "has no counterpart, as all messages of a phase have one size; say it as `messageSize`";
         return Err(table.about("messageSizeDistribution", message));
@@ -26,9 +23,12 @@ pub(super) fn read(
         let random_ratio = table.share("randomBytesRatio")?.unwrap_or(0.0);
         let least = POOL_BYTES_MIN.div_ceil(size.max(1));
         // Without random bytes, all bodies are alike in any pool.
-        let is_pool_small = table.number("randomizedPayloadPoolSize")?.is_some_and(|bodies| u64::from(bodies) < least);
+        let is_pool_small =
+            table.number("randomizedPayloadPoolSize")?.is_some_and(|bodies| u64::from(bodies) < least);
         if is_pool_small && random_ratio > 0.0 && size >= envelope::LEN as u64 {
-            let message = format!("lets a compressor find whole messages again, which ours never does; raise it to {least}");
+            let message = format!(
+                "lets a compressor find whole messages again, which ours never does; raise it to {least}"
+            );
             return Err(table.about("randomizedPayloadPoolSize", &message));
         }
         return Ok(Payload::Random { size: Size(size), random_ratio });

@@ -43,10 +43,7 @@ impl Load {
 }
 
 /// Adds the workload's phases to `profile`, and sets the time limits that they need.
-pub(super) fn add(
-    table: &Mapping<'_>,
-    profile: &mut Profile,
-) -> Result<(), ProfileError> {
+pub(super) fn add(table: &Mapping<'_>, profile: &mut Profile) -> Result<(), ProfileError> {
     let is_from_fork = FORK_KEYS.iter().any(|key| table.has(key));
     let warmup_default = if is_from_fork { FORK_WARMUP_MINUTES } else { WARMUP_MINUTES };
     let warmup = table.number("warmupDurationMinutes")?.unwrap_or(warmup_default);
@@ -83,7 +80,8 @@ pub(super) fn add(
         let build = build(table, rate, backlog_gib, profile.workload.groups)?;
         phases.push(Phase { consumers: Consumers::Paused, ..load.phase("build", build) });
         // OMB goes on producing until the backlog has drained, and then for the test's duration.
-        let longest = build.0.saturating_mul(DRAIN_FACTOR_MAX).max(BACKLOG_DRAIN_DEADLINE) + minutes(measured).0;
+        let longest =
+            build.0.saturating_mul(DRAIN_FACTOR_MAX).max(BACKLOG_DRAIN_DEADLINE) + minutes(measured).0;
         phases.push(Phase { end_after_drain: Some(minutes(measured)), ..load.phase("drain", Span(longest)) });
         profile.drain_deadline = Span(BACKLOG_DRAIN_DEADLINE);
     } else {
@@ -102,14 +100,11 @@ fn minutes(count: u32) -> Span {
 
 /// Returns how long consumers must pause for a backlog of `gib` GiB to build up at `rate` messages per second. Refuses
 /// the backlog settings that cannot be kept.
-fn build(
-    table: &Mapping<'_>,
-    rate: u32,
-    gib: u32,
-    groups: u16,
-) -> Result<Span, ProfileError> {
+fn build(table: &Mapping<'_>, rate: u32, gib: u32, groups: u16) -> Result<Span, ProfileError> {
     if groups == 0 {
-        return Err(table.about("consumerBacklogSizeGB", "needs a subscription with consumers, which drain it"));
+        return Err(
+            table.about("consumerBacklogSizeGB", "needs a subscription with consumers, which drain it")
+        );
     }
     let message_bytes = u64::from(table.number("messageSize")?.unwrap_or(0)).max(1);
     // A message counts towards the backlog once per group.

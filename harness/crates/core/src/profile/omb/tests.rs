@@ -52,7 +52,11 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         ("sPerTopic: 3", "sPerTopic: 501", ", line 9: `keyDistributor` has 10000 keys"),
         ("SizeGB: 0", "SizeGB: 1\nbacklogDrainRatio: 0.9", ", line 22: `backlogDrainRatio` must be 1"),
         ("SizeGB: 0", "SizeGB: 1\ndrainProducerRate: 5", ", line 22: `drainProducerRate` cannot be kept"),
-        ("messageSize: 512", "messageSizeDistribution: { a: 3 }", ", line 11: `messageSizeDistribution` has no"),
+        (
+            "messageSize: 512",
+            "messageSizeDistribution: { a: 3 }",
+            ", line 11: `messageSizeDistribution` has no",
+        ),
         ("topics: 2\n", "", ": `topics` must be 1 to 10000"),
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: -2\n", ", line 7: `topics` must be a whole number"),

@@ -340,9 +340,15 @@ fn date_order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
 }
 
 /// Reads the trace again to name the line of a stray record, whose time is not among the `usual` ones.
-fn refuse_time_outside(usual: &UsualTimes, source: &TraceSource, order: Option<DateOrder>) -> Result<(), String> {
+fn refuse_time_outside(
+    usual: &UsualTimes,
+    source: &TraceSource,
+    order: Option<DateOrder>,
+) -> Result<(), String> {
     let mut times = Times::new(&source.time_format, order);
-    rows(source, true, &mut |row| match times.read(row.time.as_deref().unwrap_or_default(), row.has_decimal_commas) {
+    rows(source, true, &mut |row| match times
+        .read(row.time.as_deref().unwrap_or_default(), row.has_decimal_commas)
+    {
         Ok(at_ns) if !usual.range_ns.contains(&at_ns) => Err(format!(
             "its time lies more than a year from those of {} other records, so a replay would mostly wait; correct it, \
              or take the record out",
@@ -407,7 +413,8 @@ impl<'a> RecordingBuilder<'a> {
                 }
             },
         };
-        self.lacks_seconds = self.lacks_seconds && row.time.as_ref().is_some_and(|text| text.matches(':').count() == 1);
+        self.lacks_seconds =
+            self.lacks_seconds && row.time.as_ref().is_some_and(|text| text.matches(':').count() == 1);
         // A whole row as JSON repeats the names of its columns, so the bodies can outgrow the file.
         if u32::try_from(self.recording.content.len()).is_err() {
             return Err("its messages take more than 4 GiB; `payload` in [workload.trace] chooses one field"
