@@ -2,7 +2,9 @@
 //!
 //! Results go to standard output, progress and logs to standard error.
 
+use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use queuebench_harness::units::Span;
@@ -161,10 +163,13 @@ impl Cli {
             Command::Kvnode(args) => Ok(exit_of_server(Node::Store(args).run())),
             Command::Clusternode(args) => Ok(exit_of_server(Node::Cluster(args).run())),
         };
-        result.unwrap_or_else(|error| {
+        let exit = result.unwrap_or_else(|error| {
             say(&format!("error: {}", with_causes(&*error)));
             Exit::of_error(&error)
-        })
+        });
+        let Some(error) = OUTPUT_ERROR.get() else { return exit };
+        say(&format!("error: cannot write to standard output: {error}"));
+        Exit::worst([exit, Exit::Failed])
     }
 }
 
@@ -208,8 +213,14 @@ fn print_summary(text: &str) {
     print_line(&if red::is_wanted() { red::paint(&text) } else { text });
 }
 
+/// The first failure to write a result. The command still finishes, so that a run keeps its folder and stops its servers.
+static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
+
 fn print_line(text: &str) {
-    use std::io::Write as _;
-    // Ignore write errors: the reader may have closed the pipe (`| head`).
-    let _ = writeln!(std::io::stdout(), "{text}");
+    // A reader that has closed the pipe, like `head`, has all that it wants.
+    if let Err(error) = writeln!(io::stdout(), "{text}")
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        let _ = OUTPUT_ERROR.set(error);
+    }
 }

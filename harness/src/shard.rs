@@ -295,6 +295,9 @@ fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Re
     whole_file::write(&out.join(RECORD_FILE), record)
 }
 
+/// The bound of each of a shard's result files.
+const RESULT_BYTES_MAX: u64 = 2 << 30;
+
 /// Reads a shard's result files.
 ///
 /// # Errors
@@ -306,7 +309,7 @@ pub fn read(folder: &Path) -> anyhow::Result<(ShardOutput, Histograms)> {
 
 pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardOutput, Option<Origin>, Histograms)> {
     let path = folder.join(RECORD_FILE);
-    let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = queuebench_os::text::read_bytes(&path, RESULT_BYTES_MAX).with_context(|| format!("cannot read {}", path.display()))?;
     let malformed = || format!("{} is malformed", path.display());
     let (result, origin) = ShardOutput::from_json(&text).with_context(malformed)?;
     let origin = serde_json::from_value(origin).with_context(malformed)?;
@@ -314,6 +317,6 @@ pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardOutput, Op
 }
 
 fn read_histograms(path: &Path) -> anyhow::Result<Histograms> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = queuebench_os::text::read_file(path, RESULT_BYTES_MAX).with_context(|| format!("cannot read {}", path.display()))?;
     Histograms::from_hlog(&text).with_context(|| format!("{} is malformed", path.display()))
 }

@@ -22,6 +22,9 @@ use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted, targets};
 use crate::shard::{self, Coordination, Input, ShardSpec};
 
+/// A specification has a profile, as JSON.
+const SPEC_BYTES_MAX: u64 = 64 << 20;
+
 /// One shard of one trial.
 #[derive(Debug, Args)]
 pub(super) struct Shard {
@@ -59,7 +62,7 @@ impl Shard {
         if self.index >= self.of {
             return Err(Usage::new(format!("--index {} is not below --of {}", self.index, self.of)).into());
         }
-        let text = std::fs::read_to_string(&self.spec)
+        let text = queuebench_os::text::read_file(&self.spec, SPEC_BYTES_MAX)
             .map_err(|e| Usage::new(format!("cannot read {}: {e}", self.spec.display())))?;
         let spec: ShardSpec = serde_json::from_str(&text)
             .map_err(|e| Usage::new(format!("{} is not a shard specification: {e}", self.spec.display())))?;

@@ -472,6 +472,21 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
     assert!(folder.to_string_lossy().ends_with(".partial"), "{}", folder.display());
     assert_exit(&queuebench(dir.path(), &["report", &folder.to_string_lossy()]), 0);
     assert!(folder.join("index.html").is_file());
+    assert!(text(&queuebench(dir.path(), &["runs"]).stdout).contains("incomplete  ."));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
+    let show = |output: std::process::Stdio| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_queuebench"));
+        command.args(["profiles", "show", "smoke"]).stdout(output).output().expect("the program runs")
+    };
+    let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
+    assert_fails(&show(full.into()), 1, "cannot write to standard output");
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    assert_exit(&show(writer.into()), 0);
 }
 
 #[test]

@@ -347,7 +347,7 @@ impl Sweep {
 fn read_axes(path: &Path) -> Result<Vec<Axis>, FolderError> {
     let malformed =
         |line, column, message| FolderError::Malformed { path: path.to_owned(), line, column, message };
-    let text = std::fs::read_to_string(path).map_err(|source| FolderError::Io {
+    let text = crate::record::folder::read_whole(path).map_err(|source| FolderError::Io {
         action: "cannot read",
         path: path.to_owned(),
         source,

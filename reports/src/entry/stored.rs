@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::concluded;
 use crate::{
     conclusion::sweep::Sweep,
-    record::folder::{FolderError, RECORD_FILE, REPORT_FILE, RunFolder},
+    record::folder::{FolderError, RECORD_FILE, REPORT_FILE, RunFolder, read_whole},
     views::listings::listed_run,
 };
 
@@ -66,7 +66,7 @@ struct Entry {
 /// When the folder cannot be listed. Unreadable runs are listed in the result and do not hide the others.
 pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     let listing = |source| FolderError::Io { action: "cannot list", path: root.to_owned(), source };
-    let known: Cache = fs::read_to_string(root.join(CACHE_FILE))
+    let known: Cache = read_whole(&root.join(CACHE_FILE))
         .ok()
         .and_then(|text| serde_json::from_str(&text).ok())
         .filter(|cache: &Cache| cache.version == CACHE_VERSION)
@@ -75,10 +75,10 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
     for entry in fs::read_dir(root).map_err(listing)? {
         let entry = entry.map_err(listing)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // Skip `latest`, which links to one of the runs, and unfinished runs, whose names begin with a dot.
+        // Skip `latest`, which links to one of the runs, and runs that still go on. A killed one keeps their dot in its name.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let Ok(record) = fs::metadata(entry.path().join(RECORD_FILE)) else { continue };
-        if !is_folder || name.starts_with('.') {
+        if !is_folder || name.starts_with('.') && (!name.ends_with(".partial") || RunFolder::is_in_use(&entry.path())) {
             continue;
         }
         let changed = record.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -155,6 +155,18 @@ mod tests {
             folder.finish().unwrap();
         }
         root
+    }
+
+    #[test]
+    fn an_unfinished_run_is_listed_once_its_process_is_gone() {
+        let root = with_runs(&[]);
+        let folder = RunFolder::create(root.path(), "killed").unwrap();
+        let log = folder.log_file().unwrap();
+        folder.write_record(&sample::run().0).unwrap();
+        assert_eq!(stored(root.path()).unwrap().runs, []);
+        drop(log);
+        let listed = to_text(&stored(root.path()).unwrap().runs);
+        assert!(listed.contains("incomplete  .killed.partial"), "{listed}");
     }
 
     #[test]

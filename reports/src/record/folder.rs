@@ -29,8 +29,8 @@ pub const LOG_FILE: &str = "log.txt";
 
 /// Longest part of a profile's name that goes into a folder's name.
 const PROFILE_NAME_MAX: usize = 40;
-/// Largest `result.json` that is read; a day at one window per second stays far below.
-const RECORD_BYTES_MAX: u64 = 512 * 1024 * 1024;
+/// The largest file of a run that is read; a record of a day at one window per second stays far below.
+const FILE_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// A run's folder, being written or opened for reading.
 #[derive(Debug)]
@@ -249,13 +249,22 @@ impl RunFolder {
         Ok(path)
     }
 
-    /// Opens `log.txt` for appending.
+    /// Opens `log.txt` for appending. The run counts as going on until the file is closed.
     ///
     /// # Errors
     /// When it cannot be opened.
     pub fn log_file(&self) -> Result<File, FolderError> {
         let path = self.path.join(LOG_FILE);
-        File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))
+        let file = File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))?;
+        // On a file system without locks, a list of runs shows this one as incomplete while it goes on.
+        let _ = file.try_lock();
+        Ok(file)
+    }
+
+    /// Whether a process still writes the run in the folder at `path`. Its lock ends however the process does.
+    pub(crate) fn is_in_use(path: &Path) -> bool {
+        let log = File::open(path.join(LOG_FILE));
+        log.is_ok_and(|log| matches!(log.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
     }
 
     /// Gives the folder its final name and points `latest` at it.
@@ -304,7 +313,7 @@ impl RunFolder {
     /// Gives the number of the malformed line.
     pub fn histograms(&self) -> Result<Histograms, FolderError> {
         let path = self.path.join(HISTOGRAMS_FILE);
-        match fs::read_to_string(&path) {
+        match read_whole(&path) {
             Ok(mut text) => {
                 if self.partial {
                     // A run may be killed while it writes a line.
@@ -323,12 +332,7 @@ impl RunFolder {
 /// # Errors
 /// Gives the line and column of a syntax error, or both versions if the format differs.
 pub fn read_record(path: &Path) -> Result<Run, FolderError> {
-    let size = fs::metadata(path).map_err(io_error("cannot read", path))?.len();
-    if size > RECORD_BYTES_MAX {
-        let source = io::Error::other(format!("{size} bytes; a record has at most {RECORD_BYTES_MAX}"));
-        return Err(FolderError::Io { action: "cannot read", path: path.to_owned(), source });
-    }
-    let text = fs::read_to_string(path).map_err(io_error("cannot read", path))?;
+    let text = read_whole(path).map_err(io_error("cannot read", path))?;
     let malformed = |error: &serde_json::Error| FolderError::Malformed {
         path: path.to_owned(),
         line: error.line(),
@@ -341,6 +345,20 @@ pub fn read_record(path: &Path) -> Result<Run, FolderError> {
         return Err(FolderError::Format { path: path.to_owned(), found: head.format });
     }
     serde_json::from_str(&text).map_err(|error| malformed(&error))
+}
+
+/// Reads a file of a run's folder, which may have come from anybody.
+pub(crate) fn read_whole(path: &Path) -> io::Result<String> {
+    // A device has no length to check, and may have no end.
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let size = metadata.len();
+    if size > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("{size} bytes; a file of a run has at most {FILE_BYTES_MAX}")));
+    }
+    fs::read_to_string(path)
 }
 
 #[derive(serde::Deserialize)]

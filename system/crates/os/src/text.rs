@@ -4,7 +4,9 @@
 //! encoding. Bytes without one pass as they are, so that the caller can name the line that is not UTF-8, or keep it.
 
 use std::borrow::Cow;
+use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
@@ -32,6 +34,30 @@ pub fn read(source: impl Read, bytes_max: u64) -> io::Result<String> {
     })
 }
 
+/// The whole text of the file at `path`, by [`read`].
+///
+/// # Errors
+/// As [`read`], and when the file cannot be opened.
+pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<String> {
+    read(File::open(path)?, bytes_max)
+}
+
+/// All bytes of the file at `path`, as they are.
+///
+/// # Errors
+/// When it cannot be read. The kind is `FileTooLarge` if it has more than `bytes_max`.
+pub fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let source = File::open(path)?;
+    let length = source.metadata()?.len();
+    if length > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
+    // A file may grow, and a pipe has no length.
+    Bounded { source, bytes_max, bytes_read: 0 }.read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// As [`decoding`], for bytes that may be binary data and only look as if they had a mark. It replaces nothing, and
 /// copies only UTF-16. `None` if what follows a mark of UTF-16 is not UTF-16.
 pub fn decode_exactly(bytes: &[u8]) -> Option<Cow<'_, [u8]>> {
@@ -55,15 +81,16 @@ impl<R: Read> Read for Bounded<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.source.read(buffer)?;
         self.bytes_read += length as u64;
-        if self.bytes_read <= self.bytes_max {
-            return Ok(length);
-        }
-        let message = match self.bytes_max {
-            bytes if bytes.is_multiple_of(1 << 20) => format!("it has more than {} MiB", bytes >> 20),
-            bytes => format!("it has more than {bytes} bytes"),
-        };
-        Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
+        if self.bytes_read <= self.bytes_max { Ok(length) } else { Err(too_large(self.bytes_max)) }
     }
+}
+
+fn too_large(bytes_max: u64) -> io::Error {
+    let message = match bytes_max {
+        bytes if bytes.is_multiple_of(1 << 20) => format!("it has more than {} MiB", bytes >> 20),
+        bytes => format!("it has more than {bytes} bytes"),
+    };
+    io::Error::new(io::ErrorKind::FileTooLarge, message)
 }
 
 #[cfg(test)]
@@ -101,6 +128,7 @@ mod tests {
         assert_eq!(read(io::repeat(b'a'), 1 << 20).unwrap_err().to_string(), "it has more than 1 MiB");
         assert_eq!(read(&b"12345"[..], 4).unwrap_err().to_string(), "it has more than 4 bytes");
         assert_eq!(read(&b"1234"[..], 4).unwrap(), "1234");
+        assert_eq!(read_bytes(Path::new("/dev/zero"), 4).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
     }
 
     #[test]

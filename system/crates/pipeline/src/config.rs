@@ -109,8 +109,9 @@ impl Settings {
     }
 
     fn read(file: Option<&Path>) -> Result<Self, ConfigError> {
+        const FILE_BYTES_MAX: u64 = 1 << 20;
         let Some(path) = file else { return Ok(Self::default()) };
-        let text = std::fs::read_to_string(path)
+        let text = queuebench_os::text::read_file(path, FILE_BYTES_MAX)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         toml::from_str(&text).map_err(|error| ConfigError::Parse {
             path: path.to_owned(),

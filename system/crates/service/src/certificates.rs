@@ -196,7 +196,8 @@ pub(crate) fn log_refusal(from: std::net::IpAddr, error: &std::io::Error) {
 
 impl Files {
     fn read(&self) -> Result<[Vec<u8>; 2], CertificateError> {
-        let read = |path: &Path| std::fs::read(path).map_err(|error| fault(path, &error));
+        const FILE_BYTES_MAX: u64 = 1 << 20;
+        let read = |path: &Path| queuebench_os::text::read_bytes(path, FILE_BYTES_MAX).map_err(|error| fault(path, &error));
         Ok([read(&self.chain)?, read(&self.key)?])
     }
 

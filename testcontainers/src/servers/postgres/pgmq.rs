@@ -23,6 +23,9 @@ const SHA256: &str = "71cf82eaf1d81394a99f56ddf184c3dc8bf5eeb6f204ef9bad6e146e14
 const VARIABLE: &str = "QUEUEBENCH_PGMQ_SQL";
 const FILE: &str = "pgmq.sql";
 
+/// The bound of a script that the user names.
+const SCRIPT_BYTES_MAX: u64 = 16 << 20;
+
 /// Installs pgmq unless the server at `address` has it.
 pub(crate) fn install<'a>(
     address: &'a str,
@@ -32,7 +35,7 @@ pub(crate) fn install<'a>(
         let (script, version) = match named_script() {
             Some(path) => {
                 let doing = format!("read {}, which {VARIABLE} names", path.display());
-                (fs::read_to_string(path).map_err(StartError::io(doing))?, "unknown")
+                (queuebench_os::text::read_file(&path, SCRIPT_BYTES_MAX).map_err(StartError::io(doing))?, "unknown")
             }
             None if is_pinned(EMBEDDED) => (EMBEDDED.to_owned(), VERSION),
             None => (read_pinned(&fetch(options).await?)?, VERSION),

@@ -8,8 +8,8 @@ use queuebench_os::text;
 
 use super::RunnerFiles;
 
-/// The bound of a profile, a workload or k6's options.
-const PROFILE_BYTES_MAX: u64 = 16 << 20;
+/// The bound of a profile, a workload or k6's options. Parsing takes eight times the size.
+const PROFILE_BYTES_MAX: u64 = 4 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Opens a text file to be decoded as it is read, for a file like a trace that is too large to hold in memory twice.
@@ -21,5 +21,5 @@ pub(super) fn open(path: &Path, bytes_max: u64) -> io::Result<Box<dyn BufRead>> 
 
 /// The whole text of a profile.
 pub(super) fn read(path: &Path) -> io::Result<String> {
-    text::read(File::open(RunnerFiles::locate(path))?, PROFILE_BYTES_MAX)
+    text::read_file(&RunnerFiles::locate(path), PROFILE_BYTES_MAX)
 }

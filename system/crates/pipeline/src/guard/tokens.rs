@@ -69,7 +69,7 @@ impl std::fmt::Debug for CachedTokens {
 /// # Errors
 /// When the file cannot be read or holds no token.
 pub(crate) fn read(path: &Path) -> std::io::Result<Vec<String>> {
-    let text = queuebench_os::text::read(std::fs::File::open(path)?, FILE_BYTES_MAX)?;
+    let text = queuebench_os::text::read_file(path, FILE_BYTES_MAX)?;
     let tokens: Vec<_> =
         text.lines().map(without_comment).filter(|token| !token.is_empty()).map(str::to_owned).collect();
     if tokens.is_empty() { Err(std::io::Error::other("there is no token in it")) } else { Ok(tokens) }

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -153,15 +153,10 @@ fn read_within(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
     if !path.is_file() {
         return Err(io::Error::other("it is not a regular file").into());
     }
-    let file = fs::File::open(path)?;
-    let length = file.metadata()?.len();
-    if length > most {
-        return Err(FileError::TooLarge);
-    }
-    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
-    // The file may have grown since its length was read, so the read has a bound too.
-    file.take(most + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > most { Err(FileError::TooLarge) } else { Ok(bytes) }
+    queuebench_os::text::read_bytes(path, most).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => FileError::TooLarge,
+        _ => error.into(),
+    })
 }
 
 /// Reads a single file, and detects whether it is a kcat dump, one binary message, JSON lines or one text template.
