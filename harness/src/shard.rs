@@ -309,7 +309,8 @@ pub fn read(folder: &Path) -> anyhow::Result<(ShardOutput, Histograms)> {
 
 pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardOutput, Option<Origin>, Histograms)> {
     let path = folder.join(RECORD_FILE);
-    let text = queuebench_os::text::read_bytes(&path, RESULT_BYTES_MAX).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = queuebench_os::text::read_bytes(&path, RESULT_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let malformed = || format!("{} is malformed", path.display());
     let (result, origin) = ShardOutput::from_json(&text).with_context(malformed)?;
     let origin = serde_json::from_value(origin).with_context(malformed)?;
@@ -317,6 +318,7 @@ pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardOutput, Op
 }
 
 fn read_histograms(path: &Path) -> anyhow::Result<Histograms> {
-    let text = queuebench_os::text::read_file(path, RESULT_BYTES_MAX).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = queuebench_os::text::read_file(path, RESULT_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     Histograms::from_hlog(&text).with_context(|| format!("{} is malformed", path.display()))
 }

@@ -478,8 +478,8 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
 #[test]
 #[cfg(target_os = "linux")]
 fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
-    let show = |output: std::process::Stdio| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_queuebench"));
+    let show = |output: Stdio| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_queuebench"));
         command.args(["profiles", "show", "smoke"]).stdout(output).output().expect("the program runs")
     };
     let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");

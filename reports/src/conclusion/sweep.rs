@@ -15,7 +15,7 @@ use crate::{
     },
     record::{
         self,
-        folder::{FolderError, RunFolder},
+        folder::{FolderError, RunFolder, read_whole},
     },
     run::Run,
     text::distinct,
@@ -347,7 +347,7 @@ impl Sweep {
 fn read_axes(path: &Path) -> Result<Vec<Axis>, FolderError> {
     let malformed =
         |line, column, message| FolderError::Malformed { path: path.to_owned(), line, column, message };
-    let text = crate::record::folder::read_whole(path).map_err(|source| FolderError::Io {
+    let text = read_whole(path).map_err(|source| FolderError::Io {
         action: "cannot read",
         path: path.to_owned(),
         source,

@@ -78,7 +78,9 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
         // Skip `latest`, which links to one of the runs, and runs that still go on. A killed one keeps their dot in its name.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let Ok(record) = fs::metadata(entry.path().join(RECORD_FILE)) else { continue };
-        if !is_folder || name.starts_with('.') && (!name.ends_with(".partial") || RunFolder::is_in_use(&entry.path())) {
+        if !is_folder
+            || name.starts_with('.') && (!name.ends_with(".partial") || RunFolder::is_in_use(&entry.path()))
+        {
             continue;
         }
         let changed = record.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());

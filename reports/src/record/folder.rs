@@ -255,7 +255,8 @@ impl RunFolder {
     /// When it cannot be opened.
     pub fn log_file(&self) -> Result<File, FolderError> {
         let path = self.path.join(LOG_FILE);
-        let file = File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))?;
+        let file =
+            File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))?;
         // On a file system without locks, a list of runs shows this one as incomplete while it goes on.
         let _ = file.try_lock();
         Ok(file)

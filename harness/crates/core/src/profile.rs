@@ -251,7 +251,9 @@ impl Profile {
         let path = Path::new(name_or_path);
         let text = text::read(path).map_err(|error| {
             if error.kind() == std::io::ErrorKind::FileTooLarge {
-                let message = format!("{error}, which is too much for a profile; a profile names a trace in [workload.trace]");
+                let message = format!(
+                    "{error}, which is too much for a profile; a profile names a trace in [workload.trace]"
+                );
                 return ProfileError::unreadable(name_or_path, &message);
             }
             let built_in: Vec<_> = builtin::names().collect();

@@ -197,7 +197,9 @@ pub(crate) fn log_refusal(from: std::net::IpAddr, error: &std::io::Error) {
 impl Files {
     fn read(&self) -> Result<[Vec<u8>; 2], CertificateError> {
         const FILE_BYTES_MAX: u64 = 1 << 20;
-        let read = |path: &Path| queuebench_os::text::read_bytes(path, FILE_BYTES_MAX).map_err(|error| fault(path, &error));
+        let read = |path: &Path| {
+            queuebench_os::text::read_bytes(path, FILE_BYTES_MAX).map_err(|error| fault(path, &error))
+        };
         Ok([read(&self.chain)?, read(&self.key)?])
     }
 

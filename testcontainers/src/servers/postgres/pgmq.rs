@@ -35,7 +35,10 @@ pub(crate) fn install<'a>(
         let (script, version) = match named_script() {
             Some(path) => {
                 let doing = format!("read {}, which {VARIABLE} names", path.display());
-                (queuebench_os::text::read_file(&path, SCRIPT_BYTES_MAX).map_err(StartError::io(doing))?, "unknown")
+                (
+                    queuebench_os::text::read_file(&path, SCRIPT_BYTES_MAX).map_err(StartError::io(doing))?,
+                    "unknown",
+                )
             }
             None if is_pinned(EMBEDDED) => (EMBEDDED.to_owned(), VERSION),
             None => (read_pinned(&fetch(options).await?)?, VERSION),
