@@ -39,7 +39,7 @@ pub(super) struct Report {
     /// Take a gate's results out of the run's record, where --gate stored them; may be given more than once
     #[arg(long, value_name = "EXPR")]
     forget_gate: Vec<String>,
-    /// Write to this file instead; for hgrm, a folder that gets one file per distribution [default for several runs:
+    /// Write to this file instead; for hgrm and omb, a folder that gets one file per distribution or result [default for several runs:
     /// comparison.html]
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
@@ -109,6 +109,7 @@ impl Report {
         }
         match (format, self.out) {
             (Some(Format::Hgrm), Some(out)) => write_distributions(folder, &out)?,
+            (Some(Format::Omb), out) => deliver_omb(folder, out.as_deref())?,
             (None | Some(Format::Html), Some(out)) => {
                 write(&out, &exported(folder, Format::Html, baseline)?)?;
                 show_page(&out, against(folder, baseline)?);
@@ -222,17 +223,53 @@ fn write_sweep(
 
 /// Writes `SUBJECT/PHASE/KIND.hgrm` below `out`, because HdrHistogram's plotter needs one distribution per file.
 fn write_distributions(folder: &RunFolder, out: &Path) -> anyhow::Result<()> {
-    // Subject names come from the user, so sanitize them against path traversal.
-    let plain = |name: &str| name.replace(|c: char| !(c.is_alphanumeric() || "-_.".contains(c)), "-");
     for (name, text) in export::hgrm_files(&folder.record()?, &folder.histograms()?) {
-        let parts: Vec<String> = name.split('/').map(plain).map(|part| part.replace("..", "-")).collect();
-        let path = out.join(format!("{}.hgrm", parts.join("/")));
-        let written =
-            std::fs::create_dir_all(path.parent().unwrap_or(out)).and_then(|()| std::fs::write(&path, text));
-        written.with_context(|| format!("cannot write {}", path.display()))?;
-        print(&path.display().to_string());
+        let parts: Vec<String> = name.split('/').map(file_name).collect();
+        deliver_in_folder(&text, &out.join(format!("{}.hgrm", parts.join("/"))))?;
     }
     Ok(())
+}
+
+/// Prints OpenMessaging's results, or writes them to `out`. Its tools read one from each file, so `out` is a folder unless it
+/// ends in `.json`.
+fn deliver_omb(folder: &RunFolder, out: Option<&Path>) -> anyhow::Result<()> {
+    let run = folder.record()?;
+    if let Some(stage) = export::stage_to_export(folder, &run, Format::Omb)? {
+        return deliver_omb(&stage, out);
+    }
+    let files = export::omb_files(&run, &folder.histograms()?);
+    if let Some(out) = out
+        && out.extension().is_none_or(|extension| extension != "json")
+    {
+        for (name, text) in files {
+            deliver_in_folder(&text, &out.join(format!("{}.json", file_name(&name))))?;
+        }
+        return Ok(());
+    }
+    match &files[..] {
+        [] => anyhow::bail!("the run has measured nothing"),
+        [(_, text)] => deliver(text, out),
+        several => {
+            let count = several.len();
+            let message = format!(
+                "the run has {count} results, and OpenMessaging's tools read one from each file; give --out FOLDER"
+            );
+            Err(Usage::new(message).into())
+        }
+    }
+}
+
+/// Makes the user's name of a subject or a phase safe as one part of a path.
+fn file_name(name: &str) -> String {
+    name.replace(|c: char| !(c.is_alphanumeric() || "-_.".contains(c)), "-").replace("..", "-")
+}
+
+/// Writes a text to `path`, in a folder that it makes if need be, and prints that path.
+fn deliver_in_folder(text: &str, path: &Path) -> anyhow::Result<()> {
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    deliver(text, Some(path))
 }
 
 /// Checks a run against the gates and stores the results in its record. Returns the exit code of these gates.

@@ -41,7 +41,7 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
         Format::DashboardSmaller => dashboard::entries(dashboard_entries(&concluded(), Direction::Lower))?,
         Format::DashboardBigger => dashboard::entries(dashboard_entries(&concluded(), Direction::Higher))?,
         Format::Bencher => bencher::metrics(bencher_measurements(&concluded()))?,
-        Format::Omb => omb::results(views::omb::loads(&concluded(), histograms))?,
+        Format::Omb => omb_files(run, histograms).into_iter().map(|(_, text)| text).collect(),
         Format::Junit => junit::document(&[words::junit::of_run(&concluded())]),
     })
 }
@@ -63,6 +63,13 @@ pub fn stage_to_export(
     } else {
         Ok(None)
     }
+}
+
+/// One result of OpenMessaging per subject and measured phase: a name like `orders-kafka`, and its text.
+pub fn omb_files(run: &record::Run, histograms: &Histograms) -> Vec<(String, String)> {
+    let run = super::concluded(run);
+    let loads = views::omb::loads(&run, histograms);
+    loads.map(|load| (format!("{}-{}", load.workload, load.subject), omb::document(&load))).collect()
 }
 
 /// One distribution per subject, phase and kind, all trials merged: `kafka/steady/response` and its text.

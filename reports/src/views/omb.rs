@@ -11,6 +11,8 @@ use crate::{
     run::Profile,
 };
 
+mod over_time;
+
 /// OMB's reporting period; its chart script spaces the elements this far apart.
 const PERIOD_S: f64 = 10.0;
 
@@ -26,13 +28,11 @@ fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms
     let Profile { name, as_written: profile, .. } = &run.profile;
     let number = |key: &str| profile["workload"][key].as_u64().unwrap_or(1);
     let of_trial = |trial: &TrialSeries| {
-        Some(omb::Trial {
-            periods: periods(trial, trial.phase(phase)?),
-            latencies: latencies(
-                &|kind| histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind)),
-                &|histogram, kind| subject.add_failures(histogram, phase, kind, |round| round == trial.index),
-            ),
-        })
+        let latencies = latencies(
+            &|kind| histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind)),
+            &|histogram, kind| subject.add_failures(histogram, phase, kind, |round| round == trial.index),
+        );
+        Some(omb::Trial { periods: periods(trial, trial.phase(phase)?, &latencies), latencies })
     };
     Load {
         workload: if run.measured_phases().len() == 1 { name.clone() } else { format!("{name}/{phase}") },
@@ -66,7 +66,7 @@ fn latencies(
 }
 
 /// One for every ten seconds of a phase, or for the whole phase if it contains no window.
-fn periods(trial: &TrialSeries, phase: &Phase) -> Vec<Period> {
+fn periods(trial: &TrialSeries, phase: &Phase, of_phase: &Latencies) -> Vec<Period> {
     let windows: Vec<&Window> = trial.windows_within(phase).collect();
     if windows.is_empty() {
         return vec![Period {
@@ -74,6 +74,7 @@ fn periods(trial: &TrialSeries, phase: &Phase) -> Vec<Period> {
             errors_per_s: phase.errors as f64 / phase.length_s().max(f64::EPSILON),
             received_per_s: phase.received_per_s,
             backlog: 0,
+            latencies: Vec::new(),
         }];
     }
     let period = |windows: &[&Window]| {
@@ -85,10 +86,16 @@ fn periods(trial: &TrialSeries, phase: &Phase) -> Vec<Period> {
             errors_per_s: per_s(|window| window.errors),
             received_per_s: per_s(|window| window.received),
             backlog: last.backlog.unwrap_or(0),
+            latencies: over_time::latencies(windows, of_phase),
         }
     };
     let number = |window: &Window| ((window.start_s - phase.start_s) / PERIOD_S).floor();
-    windows.chunk_by(|a, b| number(a) == number(b)).map(period).collect()
+    let mut periods = Vec::from_iter(windows.chunk_by(|a, b| number(a) == number(b)).map(period));
+    if let [whole_phase] = &mut periods[..] {
+        // The phase's own latencies are exact.
+        whole_phase.latencies.clear();
+    }
+    periods
 }
 
 /// The payload of a phase: its own, or that of the workload.

@@ -401,6 +401,10 @@ fn series(
             response_p99_us: percentile_in_window_us(acknowledged, index, 0.99),
             schedule_lag_p99_us: percentile_in_window_us(sent, index, 0.99),
             end_to_end_p95_us: percentile_in_window_us(received, index, 0.95),
+            end_to_end_mean_us: received
+                .get(&index)
+                .filter(|window| !window.latency.is_empty())
+                .map(|window| window.latency.mean().round() / 1e3),
             ..Window::default()
         });
     }

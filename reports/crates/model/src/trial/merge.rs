@@ -209,6 +209,11 @@ pub(super) fn series(series: &mut Series, shard: Series) {
 
 fn merge_window(window: &mut Window, shard: &Window) {
     let highest = |a, b| combine(a, b, f64::max);
+    let share = shard.received as f64 / (window.received + shard.received).max(1) as f64;
+    window.end_to_end_mean_us = match (window.end_to_end_mean_us, shard.end_to_end_mean_us) {
+        (Some(own_us), Some(other_us)) => Some(own_us + (other_us - own_us) * share),
+        (own_us, other_us) => own_us.or(other_us),
+    };
     window.sent += shard.sent;
     window.acknowledged += shard.acknowledged;
     window.received += shard.received;

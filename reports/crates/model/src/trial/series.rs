@@ -60,6 +60,9 @@ pub struct Window {
     /// End-to-end latency of messages received in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_to_end_p95_us: Option<f64>,
+    /// End-to-end latency of messages received in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end_to_end_mean_us: Option<f64>,
     /// Acknowledged and not yet received when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog: Option<u64>,

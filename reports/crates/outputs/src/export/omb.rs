@@ -1,6 +1,7 @@
 //! Results as the OpenMessaging Benchmark (OMB) writes them, for its chart script and its conversion to CSV.
 //!
-//! An OMB result covers one load and one system, so each subject and measured phase becomes one result, one per line.
+//! An OMB result covers one load and one system, so each subject and measured phase becomes one result. Its
+//! tools read one result from each file.
 //! The lists have one element per ten seconds, trial after trial. We add no keys, because the conversion rejects
 //! unknown ones.
 
@@ -44,6 +45,8 @@ pub struct Period {
     pub errors_per_s: f64,
     pub received_per_s: f64,
     pub backlog: u64,
+    /// The latencies that are known for this period, under their keys and in OMB's units. The others are those of the phase.
+    pub latencies: Vec<(&'static str, Value)>,
 }
 
 /// Percentile steps per halving of the distance to 100 %, as in OMB.
@@ -77,8 +80,9 @@ const PERCENTILES: [(&str, f64); 6] = [
 type Histogram = hdrhistogram::Histogram<u64>;
 type Pick = fn(&Latencies) -> &Histogram;
 
-pub fn results(loads: impl Iterator<Item = Load>) -> serde_json::Result<String> {
-    loads.map(|load| Ok(serde_json::to_string(&result(&load))? + "\n")).collect()
+/// One line of JSON.
+pub fn document(load: &Load) -> String {
+    format!("{}\n", Value::Object(result(load)))
 }
 
 fn result(load: &Load) -> Map<String, Value> {
@@ -92,11 +96,12 @@ fn result(load: &Load) -> Map<String, Value> {
                 ("consumeRate", json!(period.received_per_s)),
                 ("backlog", json!(period.backlog)),
             ];
-            // Histograms are kept per phase, so every period reports the latencies of the whole phase.
-            for (key, value) in
-                rates.map(|(key, value)| (key.to_owned(), value)).into_iter().chain(latencies.concat())
-            {
-                lists.entry(key).or_default().push(value);
+            for (key, value) in rates {
+                lists.entry(key.to_owned()).or_default().push(value);
+            }
+            for (key, of_phase) in latencies.concat() {
+                let own = period.latencies.iter().find(|(known, _)| *known == key);
+                lists.entry(key).or_default().push(own.map_or(of_phase, |(_, value)| value.clone()));
             }
         }
     }
