@@ -69,7 +69,7 @@ class Result:
     def is_refused(self, subject: str) -> bool:
         """Whether the subject was left out beforehand, because it cannot do what the profile asks."""
         if self.code == Exit.USAGE:
-            return "no system can run" in self.stderr
+            return "no system can run" in self.stderr or "leave it out of" in self.stderr
         return self.why_absent(subject).startswith("cannot run this profile")
 
     def why_absent(self, subject: str) -> str:

@@ -42,8 +42,9 @@ fn a_fault_that_no_subject_can_get_is_refused() {
     ] {
         assert_fails(&plan(flags), 2, wanted);
     }
-    assert_exit(&plan("--backends memory,nats --faults kill-leader"), 0);
-    assert_exit(&plan("--backends nats --faults kill-follower --sweep replicas=1,3"), 0);
+    assert_exit(&plan("--backends nats --faults kill-follower --sweep replicas=3,5"), 0);
+    let of_built_in_list = plan("--faults kill-leader");
+    assert!(text(&of_built_in_list.stdout).contains("memory is skipped: cannot get the fault"));
 }
 
 #[test]

@@ -51,8 +51,9 @@ fn a_dry_run_shows_what_would_run() {
         "fault = [{{ at = '50ms', kind = 'kill', duration = '50ms' }}]\n{QUICK}[[consumer.event]]\nat = '100ms'\nkind = 'join'"
     );
     assert!(plan(&events, "run quick.toml").contains("100ms  consumers: 1 more"));
-    let search = plan(&events, "capacity --profile quick.toml --slo errors<1 --work 10ms --backends nats");
-    assert!(search.contains("probe: 100/s") && !search.contains("fault"), "{search}");
+    let search = "capacity --profile quick.toml --slo errors<1 --work 10ms --backends nats";
+    assert!(plan(QUICK, search).contains("probe: 100/s"));
+    assert_fails(&queuebench(with_profile(&events).path(), &words(search)), 2, "has faults or events");
     let slow = plan("", "compare queues --rate 1/s --work 60s --concurrency 40");
     assert!(slow.contains("drain, for at most 3m"), "{slow}");
     for (flags, wanted) in
@@ -80,16 +81,17 @@ fn an_objective_on_our_own_servers_is_held_unless_its_length_is_given() {
 }
 
 #[test]
-fn a_sweep_skips_as_a_plain_run_does_reaches_a_phases_payload_and_joins_the_history() {
+fn a_sweep_refuses_as_a_plain_run_does_reaches_a_phases_payload_and_joins_the_history() {
     let dir = with_profile(
         "name = 'own'\ntrials = 1\nworkload.payload = '128B'\nconsumer.fail = '10%'\n\
          phase = [{ name = 'steady', model = 'open', rate = '50/s', duration = '200ms', payload = '4KiB' }]\n\
          subjects = { memory = {}, nats = { max_deliver = 1 } }",
     );
-    let run = queuebench(dir.path(), &words("run quick.toml --sweep payload=100B,200B --json"));
+    let sweep = |start| queuebench(dir.path(), &words(&format!("{start} --sweep payload=100B,200B --json")));
+    assert_fails(&sweep("run quick.toml"), 2, "nats: `consumer.max_attempts` is above its delivery limit");
+    let run = sweep("compare queues --backends memory --profile quick.toml");
     assert_exit(&run, 0);
     let summary: Value = serde_json::from_slice(&run.stdout).unwrap();
-    assert_eq!(summary["skipped"][0]["subject"], "nats");
     assert_eq!(summary["sweep"]["points"][1]["run"]["profile"]["phase"][0]["payload"]["size"], "200B");
     let history = text(&queuebench(dir.path(), &words("history --subject memory")).stdout);
     assert!(history.contains("payload = 100B") && history.contains("payload = 200B"), "{history}");

@@ -180,7 +180,11 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     let gate = |expression| queuebench(dir.path(), &["report", "reports/runs/latest", "--gate", expression]);
     assert_eq!(gate("*.delivery.lost == 0").status.code(), Some(0));
     assert_eq!(gate("memory.steady.response_p95_us < 1ns").status.code(), Some(3));
-    assert_exit(&gate("memory.steady.response_p96 < 1ms"), 2);
+    assert_exit(&gate("memory.steady.response_p960 < 1ms"), 2);
+    // The run did not record this percentile, but its histograms have it.
+    let further = gate("memory.steady.response_p96 < 1min");
+    assert_exit(&further, 0);
+    assert!(!text(&further.stderr).contains("between"), "{}", text(&further.stderr));
     assert_exit(&queuebench(dir.path(), &[&["report"][..], &["reports/runs/latest"; 3]].concat()), 0);
     assert!(dir.path().join("comparison.html").is_file());
     let hgrm = ["report", "reports/runs/latest", "--format", "hgrm", "--out", "plots"];

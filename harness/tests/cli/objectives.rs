@@ -65,7 +65,7 @@ fn the_command_of_a_search_keeps_trials_auto() {
 fn a_search_with_a_wrong_objective_is_refused() {
     let dir = with_profile(QUICK);
     for (slo, wants) in
-        [("response_p98_us < 1s", "response_p95_us"), ("response_p99_us < 5 parsecs", "no unit")]
+        [("response_p980_us < 1s", "response_p95_us"), ("response_p99_us < 5 parsecs", "no unit")]
     {
         assert_fails(&capacity(dir.path(), slo, "--trials 1"), 2, wants);
     }

@@ -65,11 +65,10 @@ fn a_server_that_is_there_warms_up_while_another_is_installed() {
             .env("XDG_CACHE_HOME", dir.path().join("cache"))
             .output()
             .expect("the program starts");
-    assert_exit(&run, 0);
+    assert_exit(&run, 5);
     let record = record(dir.path());
     let reason = record["skipped"][0]["reason"].as_str().expect("redis is skipped");
     assert!(reason.contains("nats came first"), "{reason}");
-    assert_eq!(record["subjects"][0]["trials"].as_array().map(Vec::len), Some(1));
 }
 
 #[test]

@@ -79,15 +79,19 @@ async fn a_handler_on_a_paused_clock_meets_no_condition_on_latency() {
 async fn an_undecided_gate_is_printed_past_the_capture() {
     const INNER: &str = "IS_THE_CAPTURED_TEST";
     if std::env::var_os(INNER).is_some() {
-        // With one trial on each side, a ratio from about 0.3 to 4 decides nothing. Each call takes a second, so a busy
-        // machine cannot move the ratio that far.
         let (_, folder) = short("undecided", PAYLOAD);
-        let call = async |_| {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            Ok::<_, String>(())
-        };
-        let test = || beside("undecided").profile(folder.path().join("short.toml")).operation("mine", call);
+        let call = async |_| Ok::<_, String>(());
+        let test =
+            || beside("undecided").profile(folder.path().join("short.toml")).trials(3).operation("mine", call);
         let baseline = test().run().await.unwrap();
+        // No trials can decide a gate against these.
+        let path = baseline.folder().join("result.json");
+        let mut record: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        let trials = record["subjects"][0]["trials"].as_array_mut().unwrap();
+        for (trial, p50_us) in trials.iter_mut().zip([0.01, 1e9, 1e9]) {
+            trial["phases"][0]["response_us"]["p50"] = p50_us.into();
+        }
+        std::fs::write(&path, record.to_string()).unwrap();
         let test = test()
             .baseline(baseline.folder())
             .flags(["--any-baseline"])

@@ -146,7 +146,7 @@ async fn objectives_searches_and_baselines_apply() {
         Ok::<_, String>(())
     };
     let slower = test().operation("mine", slow).baseline(baseline.folder()).flags(["--any-baseline"]);
-    let report = slower.gate("*.*.response_p50_us <= 1.1x baseline").run().await.unwrap();
+    let report = slower.gate("*.*.response_p50_us <= 5x baseline").run().await.unwrap();
     assert!(!report.passed(), "{report}");
 
     let search = test().operation("mine", succeeds).capacity("100/s", "200/s").duration("200ms");

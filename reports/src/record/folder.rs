@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use crate::{
     histograms::{Histograms, HlogError},
     record::{FORMAT, Run},
+    run::Profile,
 };
 
 /// Name of the record in the folder.
@@ -298,13 +299,12 @@ impl RunFolder {
             return Ok(record);
         }
         let histograms = self.histograms()?;
-        record.revise(|run| {
-            for subject in &mut run.subjects {
-                for trial in &mut subject.trials {
-                    trial.take_ranks(&subject.name, &histograms, run.profile.consumer_groups, quantiles);
-                }
+        let groups = Profile::from(record.profile.clone()).consumer_groups;
+        for subject in &mut record.subjects {
+            for trial in &mut subject.trials {
+                trial.edit(|trial| trial.take_ranks(&subject.name, &histograms, groups, quantiles));
             }
-        });
+        }
         Ok(record)
     }
 

@@ -47,7 +47,7 @@ pub(super) fn leave_out_or_refuse(
             if named.contains(&subject.name) {
                 return Err(Usage::naming(|names| {
                     let reason = obstacle(names).unwrap_or_default();
-                    format!("{} {reason}; leave it out of {} or the profile", subject.name, names.backends)
+                    format!("{}: {reason}; leave it out of {} or the profile", subject.name, names.backends)
                 }));
             }
             point.unable.push((subject.name.clone(), reason));
@@ -56,7 +56,7 @@ pub(super) fn leave_out_or_refuse(
     Ok(())
 }
 
-/// What the subject cannot do, in words that follow its name.
+/// What the subject cannot do.
 fn obstacle(
     subject: &SubjectRequest,
     profile: &Profile,

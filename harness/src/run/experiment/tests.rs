@@ -179,9 +179,9 @@ fn the_folder_repeats_a_sweep_with_the_defaults_that_followed_from_its_values() 
 #[test]
 fn a_named_subject_gets_all_that_is_asked_and_a_built_in_list_skips_the_others() {
     let cases = [
-        ("nats,redis --at redis=127.0.0.1:1 --faults kill-leader", "redis cannot get the fault"),
-        ("nats,memory --faults kill-leader", "memory cannot get the fault"),
-        ("nats,memory --replicas 3", "memory cannot have the 3 replicas of --replicas"),
+        ("nats,redis --at redis=127.0.0.1:1 --faults kill-leader", "redis: cannot get the fault"),
+        ("nats,memory --faults kill-leader", "memory: cannot get the fault"),
+        ("nats,memory --replicas 3", "memory: cannot have the 3 replicas of --replicas"),
         ("nats --faults kill-follower --sweep replicas=1,3", "nats has too few servers"),
     ];
     for (flags, words) in cases {

@@ -49,8 +49,7 @@ fn a_guest_of_nats_does_no_harm() {
     let refused = host.run(jobs, "");
     assert_fails(&refused, 1, "would remove the messages that others add to it");
     assert_fails(&refused, 1, "`amend` would change the stream `jobs`");
-    assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 0, "`connections` has no effect");
-    assert_eq!(host.subject()["settings"].get("connections"), None);
+    assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 1, "`connections` has no effect");
 
     let expired = host.load("max_age_ms = 100", BACKLOG, "");
     assert_exit(&expired, 1);

@@ -51,7 +51,7 @@ impl Gate {
         ))
     }
 
-    /// Why even an unchanged system would not pass it against this baseline. `trials` are those of the run, and `None` if it
+    /// Why it would be inconclusive even for an unchanged system, against this baseline. `trials` are those of the run, and `None` if it
     /// adds trials as needed.
     pub fn cannot_decide(&self, baseline: &Run, trials: Option<usize>) -> Option<String> {
         let (Limit::Baseline(times), Target::Phase(..)) = (self.limit, &self.target) else { return None };
@@ -62,7 +62,8 @@ impl Gate {
             ));
         };
         let unchanged = [1.0 / FEW_TRIALS_FACTOR, FEW_TRIALS_FACTOR];
-        if self.is_allowance() || self.operator.must_hold(unchanged, times) {
+        let is_decided = self.operator.must_hold(unchanged, times) || !self.operator.may_hold(unchanged, times);
+        if self.is_allowance() || is_decided {
             return None;
         }
         let few = match trials {
