@@ -126,7 +126,8 @@ fn a_dry_run_prints_the_timeline_and_starts_nothing() {
     let command = "compare queues --backends kafka,nats --replicas 3 --faults cut-leader --dry-run";
     let output = text(&queuebench(dir.path(), &words(command)).stdout);
     assert!(
-        output.contains("kafka (3 replicas), nats (3 replicas):") && output.contains("fault: cut leader for "),
+        output.contains("kafka (3 replicas), nats (3 replicas):")
+            && output.contains("fault: cut leader for "),
         "{output}"
     );
     assert!(!dir.path().join("reports").exists());

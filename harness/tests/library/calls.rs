@@ -81,8 +81,9 @@ async fn an_undecided_gate_is_printed_past_the_capture() {
     if std::env::var_os(INNER).is_some() {
         let (_, folder) = short("undecided", PAYLOAD);
         let call = async |_| Ok::<_, String>(());
-        let test =
-            || beside("undecided").profile(folder.path().join("short.toml")).trials(3).operation("mine", call);
+        let test = || {
+            beside("undecided").profile(folder.path().join("short.toml")).trials(3).operation("mine", call)
+        };
         let baseline = test().run().await.unwrap();
         // No trials can decide a gate against these.
         let path = baseline.folder().join("result.json");

@@ -18,17 +18,18 @@ mod live_feed;
 mod outage_watch;
 mod routes;
 mod waits;
+mod window_series;
 mod windows;
 
 pub(crate) use live_feed::LiveFeed;
 pub(crate) use outage_watch::Heartbeat;
 pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
-pub(crate) use windows::WindowSeries;
+pub(crate) use window_series::{WindowSeries, quantile_us};
 pub use windows::{WindowClock, Windows};
 
 /// Creates an empty histogram for the latencies of one window.
-pub(crate) fn window_histogram() -> Histogram<u64> {
+fn window_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, HIGHEST_NS, 2).expect("the bounds are constants that fit")
 }
 

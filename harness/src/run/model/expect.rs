@@ -186,7 +186,9 @@ impl Expected<'_> {
             Gate::NoneLost => self.sum(|it| it.delivery.lost) == 0 && !self.is_unverified(),
             Gate::NoneDuplicated => self.sum(|it| it.delivery.duplicated) == 0 && !self.is_unverified(),
             Gate::NoneRejected => self.rejected() == 0 && !self.suffered(Harm::Crash),
-            Gate::Latency(slower) => has_most_results && !has_few_trials && slower < 1.5 && !self.refuses_own_load(),
+            Gate::Latency(slower) => {
+                has_most_results && !has_few_trials && slower < 1.5 && !self.refuses_own_load()
+            }
             Gate::Outage => has_most_results && self.truth.outage_s != FOR_EVER,
         })
     }

@@ -132,6 +132,34 @@ impl Span {
     }
 }
 
+/// A histogram in the V2 encoding, which takes a byte or two for each distinct value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Packed(Box<[u8]>);
+
+impl Packed {
+    /// Packs a histogram whose counts are below 2^63.
+    pub fn from_histogram(histogram: &Histogram<u64>) -> Self {
+        let mut bytes = Vec::new();
+        V2Serializer::new()
+            .serialize(histogram, &mut bytes)
+            .expect("memory takes it, and no count comes near 2^63");
+        Self(bytes.into())
+    }
+
+    /// The histogram as it was packed.
+    pub fn unpack(&self) -> Histogram<u64> {
+        Deserializer::new().deserialize(&mut &*self.0).expect("it was packed here")
+    }
+
+    /// Adds up histograms of one range; `None` if there is none.
+    pub fn sum(parts: &[&Self]) -> Option<Histogram<u64>> {
+        parts.iter().map(|part| part.unpack()).reduce(|mut sum, next| {
+            sum.add(next).expect("all parts have the same range");
+            sum
+        })
+    }
+}
+
 /// All histograms of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Histograms {
@@ -142,8 +170,7 @@ pub struct Histograms {
 #[derive(Clone, Debug)]
 struct Entry {
     span: Span,
-    /// In the V2 encoding.
-    packed: Box<[u8]>,
+    packed: Packed,
     /// The unpacked histogram, cached when a caller first borrows it.
     whole: OnceLock<Histogram<u64>>,
 }
@@ -156,15 +183,11 @@ impl PartialEq for Entry {
 
 impl Entry {
     fn new(span: Span, histogram: &Histogram<u64>) -> Self {
-        let mut packed = Vec::new();
-        V2Serializer::new()
-            .serialize(histogram, &mut packed)
-            .expect("memory takes it, and no count comes near 2^63");
-        Self { span, packed: packed.into(), whole: OnceLock::new() }
+        Self { span, packed: Packed::from_histogram(histogram), whole: OnceLock::new() }
     }
 
     fn unpack(&self) -> Histogram<u64> {
-        Deserializer::new().deserialize(&mut &*self.packed).expect("it was packed here")
+        self.packed.unpack()
     }
 }
 
@@ -247,12 +270,8 @@ impl Histograms {
     ) -> Option<Histogram<u64>> {
         let is_wanted =
             |key: &Key| key.subject == subject && key.phase == phase && key.kind == kind && counts(key.trial);
-        let trials = self.entries.iter().filter(|(key, _)| is_wanted(key)).map(|(_, entry)| entry.unpack());
-        let merged = trials.reduce(|mut sum, next| {
-            sum.add(next).expect("all entries have the same range");
-            sum
-        });
-        merged.filter(|histogram| !histogram.is_empty())
+        let trials = self.entries.iter().filter(|(key, _)| is_wanted(key)).map(|(_, entry)| &entry.packed);
+        Packed::sum(&Vec::from_iter(trials)).filter(|histogram| !histogram.is_empty())
     }
 
     /// Every key and histogram, in key order. They stay unpacked in memory, as with [`get`](Self::get).

@@ -62,7 +62,8 @@ impl Gate {
             ));
         };
         let unchanged = [1.0 / FEW_TRIALS_FACTOR, FEW_TRIALS_FACTOR];
-        let is_decided = self.operator.must_hold(unchanged, times) || !self.operator.may_hold(unchanged, times);
+        let is_decided =
+            self.operator.must_hold(unchanged, times) || !self.operator.may_hold(unchanged, times);
         if self.is_allowance() || is_decided {
             return None;
         }

@@ -8,18 +8,51 @@ use std::collections::BTreeMap;
 use queuebench_model::MessageTimes;
 
 use super::outage_watch::ThreadTimes;
-use super::windows::{WindowClock, WindowSeries, counts_at};
+use super::{WindowClock, WindowSeries, window_histogram};
 use crate::clock::Nanos;
 
 /// Latencies keep so many leading bits, which is the precision of a window's histogram.
 const LATENCY_BITS: u32 = 8;
+/// So many of the latest windows stay unpacked. A message that is later still adds a packed part to its window.
+const OPEN_WINDOWS_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct ByDueTime {
     clock: WindowClock,
     times: Times,
-    /// How often each latency occurred in each window. Only the percentiles of an upgrade need it.
-    latencies: Option<BTreeMap<(u64, Nanos), u64>>,
+    /// Only the percentiles of an upgrade need them.
+    latencies: Option<Latencies>,
+}
+
+/// Latencies by the window of their due time.
+#[derive(Debug, Default)]
+struct Latencies {
+    /// How often each latency occurred in each of the latest windows.
+    open: BTreeMap<u64, BTreeMap<Nanos, u64>>,
+    packed: WindowSeries,
+}
+
+impl Latencies {
+    fn count(&mut self, window: u64, latency: Nanos) {
+        // Room is made first, so that the late messages of an old window gather before it is packed again.
+        if !self.open.contains_key(&window) {
+            self.pack_all_but(OPEN_WINDOWS_MAX - 1);
+        }
+        *self.open.entry(window).or_default().entry(latency).or_default() += 1;
+    }
+
+    /// Packs the oldest windows until at most `left` are open.
+    fn pack_all_but(&mut self, left: usize) {
+        while self.open.len() > left
+            && let Some((window, counts)) = self.open.pop_first()
+        {
+            let mut histogram = window_histogram();
+            for (latency, count) in counts {
+                histogram.saturating_record_n(latency, count);
+            }
+            self.packed.add(window, &histogram, 0);
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -42,7 +75,7 @@ impl ByDueTime {
     pub(super) fn new(clock: WindowClock, detail: Detail) -> Self {
         let latencies = match detail {
             Detail::Times => None,
-            Detail::TimesAndLatencies => Some(BTreeMap::new()),
+            Detail::TimesAndLatencies => Some(Latencies::default()),
         };
         Self { clock, times: Times::OfFaults(Box::default()), latencies }
     }
@@ -103,7 +136,7 @@ impl ByDueTime {
         let dropped_bits = (latency.ilog2() + 1).saturating_sub(LATENCY_BITS);
         let window = self.clock.since_origin(due) / self.clock.length_ns();
         let rounded_down = (latency >> dropped_bits) << dropped_bits;
-        *latencies.entry((window, rounded_down)).or_default() += 1;
+        latencies.count(window, rounded_down);
     }
 
     /// Adds this thread's record to the `times` and `latencies` of all threads.
@@ -113,8 +146,27 @@ impl ByDueTime {
             // This kind of record goes to the shard's shared times as it is made. Only its last bin is left to add.
             Times::OfOutages(mut own) => own.hand_over(),
         }
-        for ((window, latency), count) in self.latencies.into_iter().flatten() {
-            counts_at(latencies, window).latency.saturating_record_n(latency, count);
+        if let Some(mut own) = self.latencies {
+            own.pack_all_but(0);
+            latencies.absorb(own.packed);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_counts_in_its_window_after_that_was_packed() {
+        let mut recorded = ByDueTime::new(WindowClock::new(100), Detail::TimesAndLatencies);
+        for due in (0..300).map(|window| window * 100) {
+            recorded.deliver(due, due + 10);
+        }
+        recorded.deliver(50, 30_050);
+        assert_eq!(recorded.latencies.as_ref().unwrap().open.len(), OPEN_WINDOWS_MAX);
+        let mut series = WindowSeries::default();
+        recorded.merge_into(&mut MessageTimes::default(), &mut series);
+        assert_eq!([0..1, 1..2, 0..300].map(|windows| series.latency(windows).len()), [2, 1, 301]);
     }
 }

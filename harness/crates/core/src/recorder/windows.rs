@@ -1,9 +1,7 @@
 //! Latencies and counts in windows of equal length.
 //!
-//! A thread fills one window at a time; a finished one is kept as its few distinct values, so an hour of
-//! half-second windows costs megabytes, not gigabytes.
+//! A thread fills one window at a time, and packs it when it is finished.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,7 +13,7 @@ use super::live_feed::LiveFeed;
 use super::outage_watch::{SharedTimes, ThreadTimes};
 use super::routes::{self, RouteRecorder};
 use super::waits::{Grid, WaitRecorder};
-use super::window_histogram;
+use super::{WindowSeries, window_histogram};
 use crate::clock::Nanos;
 use crate::counts::PhaseCounters;
 use crate::profile::Profile;
@@ -165,7 +163,7 @@ pub struct Windows {
     /// The latencies of the current window.
     current: Histogram<u64>,
     failed: u64,
-    finished: Vec<FinishedWindow>,
+    finished: WindowSeries,
     recent_p95_ns: Arc<AtomicU64>,
     live_feed: Option<LiveFeed>,
     /// Present in a trial with faults, and in one that looks for outages.
@@ -173,31 +171,6 @@ pub struct Windows {
     pub(crate) waits: Option<WaitRecorder>,
     /// Present once a worker of this thread has begun a job.
     pub(crate) taken: Option<WaitRecorder>,
-}
-
-#[derive(Debug)]
-struct FinishedWindow {
-    index: u64,
-    /// Distinct values and how often each occurred.
-    values: Vec<(u64, u64)>,
-    failed: u64,
-}
-
-/// All threads' windows, by index.
-pub(crate) type WindowSeries = BTreeMap<u64, WindowCounts>;
-
-/// What happened in one window.
-#[derive(Debug)]
-pub(crate) struct WindowCounts {
-    /// Latencies in nanoseconds.
-    pub(crate) latency: Histogram<u64>,
-    /// Failures.
-    pub(crate) failed: u64,
-}
-
-/// Returns the window at `index`, and creates an empty one at first use.
-pub(super) fn counts_at(series: &mut WindowSeries, index: u64) -> &mut WindowCounts {
-    series.entry(index).or_insert_with(|| WindowCounts { latency: window_histogram(), failed: 0 })
 }
 
 impl Windows {
@@ -212,7 +185,7 @@ impl Windows {
             current_end: 0,
             current: window_histogram(),
             failed: 0,
-            finished: Vec::new(),
+            finished: WindowSeries::default(),
             recent_p95_ns: Arc::default(),
             live_feed: None,
         }
@@ -311,7 +284,7 @@ impl Windows {
         }
     }
 
-    /// Stores the current window as its distinct values, publishes its p95 and counts for the live dashboard, and
+    /// Packs the current window, publishes its p95 and counts for the live dashboard, and
     /// empties it.
     fn finish_window(&mut self) {
         if self.current.is_empty() && self.failed == 0 {
@@ -320,17 +293,14 @@ impl Windows {
         if !self.current.is_empty() {
             self.recent_p95_ns.store(self.current.value_at_quantile(0.95), Ordering::Relaxed);
         }
-        let values: Vec<(u64, u64)> = self
-            .current
-            .iter_recorded()
-            .map(|step| (step.value_iterated_to(), step.count_at_value()))
-            .collect();
         if let Some(live_feed) = &mut self.live_feed
             && let Some(waits) = &self.waits
         {
+            let steps = self.current.iter_recorded();
+            let values = Vec::from_iter(steps.map(|step| (step.value_iterated_to(), step.count_at_value())));
             live_feed.add(&values, self.current.len(), waits);
         }
-        self.finished.push(FinishedWindow { index: self.index, values, failed: self.failed });
+        self.finished.add(self.index, &self.current, self.failed);
         self.current.reset();
         self.failed = 0;
     }
@@ -344,13 +314,7 @@ impl Windows {
     /// the timeline stay in `self`.
     pub(crate) fn drain_into(&mut self, series: &mut WindowSeries) {
         self.finish_window();
-        for window in self.finished.drain(..) {
-            let counts = counts_at(series, window.index);
-            counts.failed += window.failed;
-            for (value, n) in window.values {
-                counts.latency.saturating_record_n(value, n);
-            }
-        }
+        series.absorb(std::mem::take(&mut self.finished));
     }
 }
 
@@ -360,7 +324,7 @@ mod tests {
 
     #[test]
     fn windows_of_threads_merge_without_loss() {
-        let mut series = WindowSeries::new();
+        let mut series = WindowSeries::default();
         for thread in 0..3 {
             let clock = WindowClock::new(100);
             clock.start(1_000);
@@ -371,10 +335,10 @@ mod tests {
             windows.count_failure(1_490);
             windows.merge_into(&mut series);
         }
-        assert_eq!(series.len(), 5);
-        assert!(series.values().all(|w| w.latency.len() == 30));
-        assert_eq!(series[&4].failed, 3);
-        let median = series[&0].latency.value_at_quantile(0.5);
+        assert_eq!(series.window_count(), 5);
+        assert!((0..5).all(|index| series.latency(index..index + 1).len() == 30));
+        assert_eq!([series.failed(0..4), series.failed(4..5)], [0, 3]);
+        let median = series.latency(0..1).value_at_quantile(0.5);
         assert!((2_000..2_020).contains(&median), "two digits: {median}");
     }
 

@@ -22,7 +22,7 @@ use crate::event::Event;
 use crate::ledger::Ledger;
 use crate::plan::Plan;
 use crate::profile::{self, FaultAction, FaultKind};
-use crate::recorder::{WindowClock, WindowSeries, Windows};
+use crate::recorder::{WindowClock, WindowSeries, Windows, quantile_us};
 
 /// The p99 schedule lag above which the harness, not the subject, may have limited a phase. The pacing
 /// slack comes on top.
@@ -81,7 +81,7 @@ pub(crate) fn assemble(
     judge: &dyn Fn(&Ledger, &[Phase]) -> Delivery,
     events: &mut dyn FnMut(Event),
 ) -> Result<Measurement, TrialError> {
-    let mut acknowledged = WindowSeries::new();
+    let mut acknowledged = WindowSeries::default();
     for producer in &mut collected.producers {
         producer.ack.windows.drain_into(&mut acknowledged);
     }
@@ -94,8 +94,8 @@ pub(crate) fn assemble(
         });
     }
     let by_due_time = AllByDueTime::take(&mut collected, config, groups);
-    let mut sent = WindowSeries::new();
-    let mut received = WindowSeries::new();
+    let mut sent = WindowSeries::default();
+    let mut received = WindowSeries::default();
     let mut ledger = Ledger {
         drain_deadline_passed: collected.drain_deadline_passed,
         stopped: collected.partial,
@@ -216,12 +216,12 @@ impl AllByDueTime {
                     .push([mark.start, mark.sending_ended].map(|at| at.saturating_sub(collected.origin)));
             }
         }
-        let mut responses = WindowSeries::new();
+        let mut responses = WindowSeries::default();
         for producer in &mut collected.producers {
             take_by_due_time(&mut producer.send.windows, &mut times, &mut responses);
             take_by_due_time(&mut producer.ack.windows, &mut times, &mut responses);
         }
-        let mut deliveries = WindowSeries::new();
+        let mut deliveries = WindowSeries::default();
         for consumer in &mut collected.consumers {
             take_by_due_time(&mut consumer.recorder.windows, &mut times, &mut deliveries);
         }
@@ -384,47 +384,30 @@ fn series(
     acknowledged: &WindowSeries,
     received: &WindowSeries,
 ) -> Series {
-    let last_index =
-        [sent, acknowledged, received].iter().filter_map(|series| series.keys().next_back()).max();
-    let window_count = last_index.map_or(0, |last| last + 1);
+    let window_count = sent.window_count().max(acknowledged.window_count()).max(received.window_count());
     let window_s = seconds(window_ns);
     let mut windows = Vec::new();
     for index in 0..window_count {
+        let [lag, response, end_to_end] =
+            [sent, acknowledged, received].map(|series| series.latency(index..index + 1));
         windows.push(Window {
             start_s: index as f64 * window_s,
-            sent: count_in_window(sent, index),
-            acknowledged: count_in_window(acknowledged, index),
-            received: count_in_window(received, index),
-            errors: acknowledged.get(&index).map_or(0, |window| window.failed),
-            response_p50_us: percentile_in_window_us(acknowledged, index, 0.5),
-            response_p95_us: percentile_in_window_us(acknowledged, index, 0.95),
-            response_p99_us: percentile_in_window_us(acknowledged, index, 0.99),
-            schedule_lag_p99_us: percentile_in_window_us(sent, index, 0.99),
-            end_to_end_p95_us: percentile_in_window_us(received, index, 0.95),
-            end_to_end_mean_us: received
-                .get(&index)
-                .filter(|window| !window.latency.is_empty())
-                .map(|window| window.latency.mean().round() / 1e3),
+            sent: lag.len(),
+            acknowledged: response.len(),
+            received: end_to_end.len(),
+            errors: acknowledged.failed(index..index + 1),
+            response_p50_us: quantile_us(&response, 0.5),
+            response_p95_us: quantile_us(&response, 0.95),
+            response_p99_us: quantile_us(&response, 0.99),
+            schedule_lag_p99_us: quantile_us(&lag, 0.99),
+            end_to_end_p95_us: quantile_us(&end_to_end, 0.95),
+            end_to_end_mean_us: (!end_to_end.is_empty()).then(|| end_to_end.mean().round() / 1e3),
             ..Window::default()
         });
     }
     let mut series = Series { window_s, windows };
     series.count_backlog(groups);
     series
-}
-
-fn count_in_window(series: &WindowSeries, index: u64) -> u64 {
-    series.get(&index).map_or(0, |window| window.latency.len())
-}
-
-/// Returns a quantile of the latencies in the window at `index`, or `None` if that window has no message.
-#[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53")]
-fn percentile_in_window_us(series: &WindowSeries, index: u64, quantile: f64) -> Option<f64> {
-    let latency = &series.get(&index)?.latency;
-    if latency.is_empty() {
-        return None;
-    }
-    Some(latency.value_at_quantile(quantile) as f64 / 1e3)
 }
 
 /// Whether the harness sent late through its own fault: the p99 of the schedule `lag` exceeds both its limit and the

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use queuebench_model::{Phase, Trial, Upgrade, UpgradeLatency};
 
-use crate::recorder::{WindowSeries, window_histogram};
+use crate::recorder::{WindowSeries, quantile_us};
 
 /// Clients find the last member a little after the run does.
 const RECONNECT_S: f64 = 1.0;
@@ -77,13 +77,8 @@ fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> 
 }
 
 /// Returns the p95 latency of these windows together, or `None` if they have no message.
-#[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53 ns")]
 fn p95_us(series: &WindowSeries, windows: &Range<u64>) -> Option<f64> {
-    let mut merged = window_histogram();
-    for (_, window) in series.iter().filter(|(index, _)| windows.contains(index)) {
-        merged.add(&window.latency).ok()?;
-    }
-    if merged.is_empty() { None } else { Some(merged.value_at_quantile(0.95) as f64 / 1e3) }
+    quantile_us(&series.latency(windows.clone()), 0.95)
 }
 
 #[cfg(test)]
@@ -108,7 +103,7 @@ mod tests {
             windows.record(50, 1_000_000);
         }
         windows.record(150, 900_000_000);
-        let mut series = WindowSeries::new();
+        let mut series = WindowSeries::default();
         windows.merge_into(&mut series);
         let found = latency(&series, &[0..2, 1..2, 2..9]);
         assert!(found.before.is_some_and(|us| (1e3..1.02e3).contains(&us)), "{found:?}");
