@@ -13,17 +13,21 @@
 //! Serializable reads may be stale, so they only
 //! have to return values that were written. Refused operations had no effect; unknown ones may have taken effect at any
 //! time after their start.
+//!
+//! The history of a long trial is checked in parts as it grows (`parts`).
 
 use std::collections::{BTreeMap, HashMap};
 
 mod anomaly;
 pub mod history;
 mod lost;
+mod parts;
 mod proof;
 mod register;
 mod revision_order;
 mod revisions;
 mod search;
+mod settled;
 #[cfg(test)]
 mod tests;
 mod zones;
@@ -31,8 +35,10 @@ mod zones;
 #[doc(inline)]
 pub use queuebench_harness::consistency::Verdict;
 
+pub(crate) use parts::Parts;
+
 use anomaly::Anomaly;
-use history::{Completion, Entry, Kind};
+use history::{Completion, Entry, FOREIGN_VALUE, Kind};
 use register::{Effect, Op, Values};
 use search::Found;
 use zones::Decision;
@@ -70,10 +76,18 @@ pub(crate) struct Examination<'h> {
 
 /// Judges `entries`, in any order, with at most `steps_max` steps of search for each key.
 pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
-    examine(entries, steps_max).judgement
+    examine(entries, steps_max, Scope::Whole).judgement
 }
 
-pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
+/// How much of a history is examined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Whole,
+    /// What is left of a check in parts, which lacks the writes of replaced values.
+    Rest,
+}
+
+fn examine(entries: &[Entry], steps_max: u64, scope: Scope) -> Examination<'_> {
     let mut findings = revisions::broken(entries);
     let mut other_findings = findings.clone();
     let mut verdict = if findings.is_empty() { Verdict::Linearizable } else { Verdict::Violated };
@@ -85,13 +99,20 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     for (key, entries) in &by_key {
         match judge_key(entries, revisions, steps_max, &mut searched) {
             KeyVerdict::Linearizable => {}
-            KeyVerdict::Violated { anomaly, finding } => {
+            KeyVerdict::Violated { mut anomaly, mut finding } => {
+                if let Anomaly::Unwritten { read } = anomaly
+                    && scope == Scope::Rest
+                    && read.value.as_deref() != Some(FOREIGN_VALUE)
+                {
+                    anomaly = Anomaly::Outdated { read };
+                    finding = anomaly.finding();
+                }
                 verdict = Verdict::Violated;
                 violated.push(ViolatedKey { key, anomaly, finding, missed: lost::missed(entries) });
             }
             KeyVerdict::Undecided => {
                 verdict = verdict.max(Verdict::Undecided);
-                undecided.push(format!("key {key}: undecided after {steps_max} steps of search"));
+                undecided.push(undecided_key(key, steps_max));
             }
         }
     }
@@ -135,6 +156,10 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     let judgement =
         Judgement { verdict, operations: entries.len(), keys: by_key.len(), searched, lost, findings };
     Examination { judgement, anomalies, other_findings }
+}
+
+fn undecided_key(key: &str, steps_max: u64) -> String {
+    format!("key {key}: undecided after {steps_max} steps of search")
 }
 
 /// Whether the last read of any key misses an acknowledged write.

@@ -4,7 +4,8 @@
 //! linearizable reads go to the leader as long as it is known. Serializable reads are spread over all members.
 //!
 //! Every operation is recorded. After the load, the store must take new writes. The trial then reads every key once more,
-//! compares the members' states, and has [`consistency`](crate::consistency) judge the history.
+//! compares the members' states, and has [`consistency`](crate::consistency) judge the history, or what is left
+//! of it if it was checked in parts during the load.
 
 mod access;
 mod check;
@@ -13,6 +14,7 @@ mod etcd;
 mod etcd_messages;
 mod external;
 mod http;
+mod keeper;
 mod keys;
 mod leader;
 mod mixed;

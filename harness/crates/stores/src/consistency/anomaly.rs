@@ -16,6 +16,8 @@ const ORDINALS: [&str; SHOWN_MAX] =
 pub(crate) enum Anomaly<'h> {
     /// A read returned a value that nobody wrote.
     Unwritten { read: &'h Entry },
+    /// A read returned a value whose write, if it has one, was in an earlier part of the history.
+    Outdated { read: &'h Entry },
     /// A read returned the value of a write that certainly was not done.
     Resurrected { write: &'h Entry, read: &'h Entry },
     /// A read returned a value whose write began only later.
@@ -48,7 +50,7 @@ impl<'h> Anomaly<'h> {
     /// Its operations, in the order of their start.
     fn entries(&self) -> Vec<&'h Entry> {
         let all = match self {
-            Self::Unwritten { read } => vec![*read],
+            Self::Unwritten { read } | Self::Outdated { read } => vec![*read],
             Self::Resurrected { write, read } | Self::Premature { read, write } => vec![*write, *read],
             Self::Stale { newer, read } => vec![*newer, *read],
             Self::Fork(pair) | Self::Reversed(pair) => pair.to_vec(),
@@ -127,6 +129,12 @@ impl<'h> Anomaly<'h> {
         match self {
             Self::Unwritten { read } => {
                 format!("a get returned {}, which nobody wrote to this key", value(read))
+            }
+            Self::Outdated { read } => {
+                format!(
+                    "a get returned {}, which was replaced long before, or never written to this key",
+                    value(read)
+                )
             }
             Self::Resurrected { write, read } => {
                 format!("a get returned {}, although the store had refused {}", value(read), the(write))

@@ -8,10 +8,13 @@ use std::path::Path;
 use queuebench_os::text;
 use serde::{Deserialize, Serialize};
 
-/// The check holds a whole history in memory.
+/// `verify` holds a whole history in memory.
 const BYTES_MAX: u64 = 16 << 30;
 /// The longest line of a history. A file without line breaks would otherwise fill the memory.
 const LINE_BYTES_MAX: usize = 64 << 20;
+
+/// What a trial records for a value that none of its clients wrote.
+pub(crate) const FOREIGN_VALUE: &str = "foreign";
 
 /// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +44,13 @@ pub enum Completion {
     Refused,
     /// May have been done at any time after `start`, or never.
     Unknown,
+}
+
+impl Completion {
+    /// Whether the store gave no valid response.
+    pub(crate) fn has_failed(self) -> bool {
+        matches!(self, Self::Refused | Self::Unknown)
+    }
 }
 
 /// One operation of one sequential process. A key whose values are each written once is checked fastest.
@@ -81,11 +91,20 @@ pub struct Entry {
 /// When the file cannot be written.
 pub fn write<'a>(path: &Path, entries: impl IntoIterator<Item = &'a Entry>) -> io::Result<()> {
     let mut out = BufWriter::new(File::create(path)?);
+    append(&mut out, entries)?;
+    out.flush()
+}
+
+/// Adds operations to a history's file.
+pub(crate) fn append<'a>(
+    out: &mut BufWriter<File>,
+    entries: impl IntoIterator<Item = &'a Entry>,
+) -> io::Result<()> {
     for entry in entries {
-        serde_json::to_writer(&mut out, entry)?;
+        serde_json::to_writer(&mut *out, entry)?;
         out.write_all(b"\n")?;
     }
-    out.flush()
+    Ok(())
 }
 
 /// Why a file is not a valid history.

@@ -71,9 +71,13 @@ fn read_at_other_revisions(entries: &[Entry]) -> Vec<String> {
         let written = one_of_value.get(&(key, value))?;
         let seen = read.revision?;
         let is_explained = made.contains(&(key, value, Some(seen))) || made.contains(&(key, value, None));
-        (!is_explained).then(|| format!("{value} was written at revision {written} and read at {seen}"))
+        (!is_explained).then(|| read_at_other(value, *written, seen))
     };
     reads.into_iter().filter_map(finding).collect()
+}
+
+pub(super) fn read_at_other(value: &str, written: i64, seen: i64) -> String {
+    format!("{value} was written at revision {written} and read at {seen}")
 }
 
 /// Finds the first stale linearizable read of a key: one that returned an older revision than was acknowledged or read

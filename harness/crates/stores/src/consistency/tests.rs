@@ -9,6 +9,7 @@ use super::history::{Completion, Entry, Kind};
 use super::register::{Effect, Op};
 use super::*;
 
+mod in_parts;
 mod without_revisions;
 
 /// A sound history of `writes` writes to each of two keys by sequential processes, each read back at once.

@@ -2,7 +2,7 @@
 //! writes, every key is read once more, and the members' states are compared.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::iter::repeat_n;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::recorder::{Record, Recorder};
 use super::response::ValueId;
 use super::subject::{HOT_KEYS, Store, blank};
 use super::{Target, values};
-use crate::consistency::history::{Completion, Kind};
+use crate::consistency::history::Kind;
 
 /// Concurrent requests.
 const LANES: u32 = 16;
@@ -27,22 +27,6 @@ const EQUAL_LIMIT: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUTS: u32 = 3;
 /// How often a key is read that was written after the load, so that the reads reach several nodes.
 const LAST_READS: usize = 3;
-/// The most keys of the load that are written again after it.
-const REWRITTEN_MAX: usize = 8;
-
-/// Some keys whose last write in the load failed. Nothing shows yet that they will ever take another.
-pub(super) fn last_failed(workers: &[Recorder]) -> Vec<u32> {
-    let mut last: BTreeMap<u32, &Record> = BTreeMap::new();
-    for write in workers.iter().flat_map(|worker| &worker.records).filter(|record| record.argument.is_some())
-    {
-        let known = last.entry(write.key).or_insert(write);
-        if known.start < write.start {
-            *known = write;
-        }
-    }
-    last.retain(|_, write| matches!(write.outcome, Completion::Refused | Completion::Unknown));
-    last.into_keys().take(REWRITTEN_MAX).collect()
-}
 
 impl<A: Access> Store<A> {
     /// Writes each of these keys.
@@ -86,11 +70,10 @@ impl<A: Access> Store<A> {
         written.map_err(|reason| format!("a write after the load did not succeed within {limit:?}: {reason}"))
     }
 
-    /// Reads every key that these records have.
-    pub(super) async fn read_all(&self, records: impl Iterator<Item = &Record>) -> Result<Recorder, String> {
-        let keys: BTreeSet<u32> = records.map(|record| record.key).collect();
+    /// Reads each of these keys, and those that were written after the load several times.
+    pub(super) async fn read_all(&self, keys: &BTreeSet<u32>) -> Result<Recorder, String> {
         let times = |key| if self.names.after_load().contains(&key) { LAST_READS } else { 1 };
-        let keys: Vec<u32> = keys.into_iter().rev().flat_map(|key| repeat_n(key, times(key))).collect();
+        let keys: Vec<u32> = keys.iter().rev().flat_map(|&key| repeat_n(key, times(key))).collect();
         self.read_each(&keys).await
     }
 

@@ -124,6 +124,10 @@ impl Mixed {
         }
     }
 
+    pub(super) fn is_measured(&self, phase: usize) -> bool {
+        self.plan.is_measured[phase]
+    }
+
     pub(super) fn is_write(&self, slot: u64) -> bool {
         self.plan.is_write(slot)
     }
@@ -139,7 +143,7 @@ impl Mixed {
         }
         self.unread.set(self.unread.get() + 1);
         let key = self.plan.few_keys.map_or(drawn, |count| self.take_key_in_turn(count));
-        let is_chosen = !self.plan.is_measured[phase] || block.is_multiple_of(WATCHED_EVERY);
+        let is_chosen = !self.is_measured(phase) || block.is_multiple_of(WATCHED_EVERY);
         let is_watched = is_chosen && self.watched.get().is_none();
         if is_watched {
             self.watched.set(Some(Watched { key, reads_left: READS_DURING_WRITE, is_being_read: false }));

@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use queuebench_harness::clock;
@@ -16,7 +16,7 @@ use super::client::Request;
 use super::keys::KeyNames;
 use super::mixed::{Mixed, MixedPlan};
 use super::ranges::Ranges;
-use super::recorder::{Record, Recorder};
+use super::recorder::{Record, Recorder, SharedRecorder, Workers};
 use super::response::{ReadValue, StoreError, StoreResponse};
 use super::values::{self, Values};
 use crate::consistency::history::{Completion, Kind};
@@ -37,12 +37,13 @@ pub(super) struct Store<A> {
     pub(super) mixed: Arc<MixedPlan>,
     /// By phase.
     pub(super) operations: Vec<StoreOperation>,
+    pub(super) workers: Workers,
 }
 
 impl<A: Access> Operate for Store<A> {
     type Worker = StoreWorker<A::Session>;
 
-    async fn worker(&self, _: u16, lanes: u32) -> Result<Self::Worker, String> {
+    async fn worker(&self, index: u16, lanes: u32) -> Result<Self::Worker, String> {
         let ranges = self.operations.contains(&StoreOperation::Range);
         Ok(StoreWorker {
             session: self.access.connect(lanes).await?,
@@ -53,7 +54,7 @@ impl<A: Access> Operate for Store<A> {
             mixed: Mixed::new(Arc::clone(&self.mixed)),
             ranges: if ranges { Ranges::new(self.names.all()) } else { Ranges::default() },
             operations: self.operations.clone(),
-            recorder: RefCell::default(),
+            recorder: self.workers.add(index),
             known: RefCell::default(),
         })
     }
@@ -69,22 +70,22 @@ pub(super) struct StoreWorker<S> {
     mixed: Mixed,
     ranges: Ranges,
     operations: Vec<StoreOperation>,
-    recorder: RefCell<Recorder>,
+    recorder: Arc<SharedRecorder>,
     /// The last value that this worker saw for each hot key.
     known: RefCell<HashMap<u32, Option<ReadValue>>>,
 }
 
 impl<S: Session> Worker for StoreWorker<S> {
-    type Leaves = Recorder;
+    type Leaves = Arc<SharedRecorder>;
 
     async fn operate(&self, operation: Operation) -> OperationStatus {
-        let Operation { phase, slot, lane, .. } = operation;
+        let Operation { phase, slot, .. } = operation;
         self.session.enter_phase(phase);
         let key = self.plan.phases[phase].keys.of_slot(slot);
         let answer = match self.operations[phase] {
             StoreOperation::Put => self.put(operation, key).await,
-            StoreOperation::Get => self.get(lane, key, false).await,
-            StoreOperation::GetSerializable => self.get(lane, key, true).await,
+            StoreOperation::Get => self.get(operation, key, false).await,
+            StoreOperation::GetSerializable => self.get(operation, key, true).await,
             StoreOperation::Mixed if self.mixed.is_write(slot) => {
                 let write = self.mixed.begin_write(operation, key);
                 let answer = self.put(operation, write.key).await;
@@ -93,21 +94,21 @@ impl<S: Session> Worker for StoreWorker<S> {
             }
             StoreOperation::Mixed => {
                 let read = self.mixed.begin_read(slot, key);
-                let answer = self.get(lane, read.key(), false).await;
+                let answer = self.get(operation, read.key(), false).await;
                 self.mixed.end_read(read);
                 answer
             }
             StoreOperation::Cas => self.cas(operation, key % HOT_KEYS).await,
-            StoreOperation::Range => self.range(lane, key).await,
+            StoreOperation::Range => self.range(operation, key).await,
         };
         match answer {
             Ok(_) => OperationStatus::Done,
             Err(reason @ (StoreError::Refused(_) | StoreError::Elsewhere)) => {
-                self.recorder.borrow_mut().rejections.note(&reason);
+                self.recorder.lock().rejections.note(&reason);
                 OperationStatus::Refused
             }
             Err(StoreError::Unknown(reason)) => {
-                self.recorder.borrow_mut().unknown.note(&reason);
+                self.recorder.lock().unknown.note(&reason);
                 OperationStatus::Unknown
             }
         }
@@ -129,11 +130,9 @@ impl<S: Session> Worker for StoreWorker<S> {
         Some(self.timeout)
     }
 
-    fn leave(self) -> Recorder {
-        let mut recorder = self.recorder.into_inner();
-        recorder.new_leaders = self.session.new_leaders();
-        recorder.doubts_revisions = self.session.doubts_revisions();
-        recorder
+    fn leave(self) -> Self::Leaves {
+        self.recorder.lock().new_leaders = self.session.new_leaders();
+        self.recorder
     }
 }
 
@@ -142,23 +141,33 @@ impl<S: Session> StoreWorker<S> {
         let id = values::of_operation(operation);
         let value = self.values.bytes(id);
         let record = Record { argument: Some(id), ..blank(Kind::Put, operation.lane, key) };
-        self.recorded(record, Request::Put { value }).await
+        self.recorded(operation, record, Request::Put { value }).await
     }
 
-    async fn get(&self, lane: u32, key: u32, serializable: bool) -> Result<StoreResponse, StoreError> {
+    async fn get(
+        &self,
+        operation: Operation,
+        key: u32,
+        serializable: bool,
+    ) -> Result<StoreResponse, StoreError> {
         let kind = if serializable { Kind::GetStale } else { Kind::Get };
-        self.recorded(blank(kind, lane, key), Request::Get { serializable }).await
+        self.recorded(operation, blank(kind, operation.lane, key), Request::Get { serializable }).await
     }
 
     /// Reads a range of keys, and records a read for each.
-    async fn range(&self, lane: u32, key: u32) -> Result<StoreResponse, StoreError> {
-        let start = clock::now();
+    async fn range(&self, operation: Operation, key: u32) -> Result<StoreResponse, StoreError> {
+        let lane = operation.lane;
+        let running = self.recorder.begin(lane);
         let range = Request::Range { limit: RANGE_LIMIT };
         let answer = self.session.request(lane, &self.names[key], range).await;
         let end = clock::now();
         if let Ok(StoreResponse::Ranged(found)) = &answer {
             let reads = || self.ranges.reads(self.names.all(), key, found);
-            self.recorder.borrow_mut().keep_range(reads, lane, (start, end));
+            self.recorder_after(operation, Kind::Get, Completion::Ok).keep_range(
+                reads,
+                lane,
+                (running.start, end),
+            );
         }
         answer
     }
@@ -170,7 +179,7 @@ impl<S: Session> StoreWorker<S> {
         let known = self.known.borrow().get(&key).copied();
         let expected = match known {
             Some(seen) => seen,
-            None => match self.get(lane, key, false).await? {
+            None => match self.get(operation, key, false).await? {
                 StoreResponse::Read(seen) => seen,
                 _ => None,
             },
@@ -183,7 +192,7 @@ impl<S: Session> StoreWorker<S> {
             ..blank(Kind::Cas, lane, key)
         };
         let revision = expected.map_or(0, |seen| seen.revision);
-        let answer = self.recorded(record, Request::Cas { expected: revision, value }).await;
+        let answer = self.recorded(operation, record, Request::Cas { expected: revision, value }).await;
         let mut known = self.known.borrow_mut();
         match &answer {
             Ok(StoreResponse::Written(revision)) => {
@@ -197,8 +206,14 @@ impl<S: Session> StoreWorker<S> {
     }
 
     /// Sends a request, retries it if the member is not the leader, and records the outcome.
-    async fn recorded(&self, mut record: Record, request: Request) -> Result<StoreResponse, StoreError> {
-        record.start = clock::now();
+    async fn recorded(
+        &self,
+        operation: Operation,
+        mut record: Record,
+        request: Request,
+    ) -> Result<StoreResponse, StoreError> {
+        let running = self.recorder.begin(record.lane);
+        record.start = running.start;
         let name = &self.names[record.key];
         let mut answer = self.session.request(record.lane, name, request.clone()).await;
         for _ in 0..RETRIES {
@@ -209,8 +224,23 @@ impl<S: Session> StoreWorker<S> {
         }
         record.end = clock::now();
         record.settle(&answer);
-        self.recorder.borrow_mut().keep(record);
+        self.recorder_after(operation, record.kind, record.outcome).keep(record);
         answer
+    }
+
+    /// Notes how a request has ended, and returns the recorder for its records.
+    fn recorder_after(
+        &self,
+        operation: Operation,
+        kind: Kind,
+        outcome: Completion,
+    ) -> MutexGuard<'_, Recorder> {
+        let mut recorder = self.recorder.lock();
+        recorder.doubts_revisions |= self.session.doubts_revisions();
+        if self.mixed.is_measured(operation.phase) {
+            recorder.note_measured(kind, outcome);
+        }
+        recorder
     }
 }
 

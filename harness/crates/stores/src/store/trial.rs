@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use queuebench_harness::clock;
 use queuebench_harness::event::Event;
 use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
@@ -17,15 +16,15 @@ use tokio_util::sync::CancellationToken;
 use super::access::{Access, Members};
 use super::etcd::{EtcdClient, EtcdGauge};
 use super::http::{HttpClient, KvGauge};
+use super::keeper::Keeper;
 use super::keys::KeyNames;
 use super::mixed::MixedPlan;
 use super::quota::within_quota;
-use super::recorder::{Record, Recorder};
+use super::recorder::{Outcomes, Recorder, Workers};
 use super::subject::Store;
 use super::values::Values;
 use super::{Api, HISTORY_FILE, StoreOperation, StoreResult, Target, check};
-use crate::consistency::history::{self, Completion, Entry, Kind};
-use crate::consistency::{self, Examination, STEPS_MAX, Verdict};
+use crate::consistency::{Examination, Verdict};
 use crate::rejections;
 
 /// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
@@ -73,11 +72,17 @@ pub(super) fn with_access<A: Access>(
     let names = Arc::new(KeyNames::new(access.prefix(), plan));
     let values = Arc::new(Values::new(plan, &spec.profile));
     let mixed = Arc::new(MixedPlan::new(spec.seed, &spec.profile, &names));
-    let store = Arc::new(Store { access, plan: Arc::clone(plan), names, values, mixed, operations });
+    let workers = Workers::default();
+    let store = Arc::new(Store { access, plan: Arc::clone(plan), names, values, mixed, operations, workers });
     let names = &store.names;
+    let path = out.join(HISTORY_FILE);
+    let cannot_write = || format!("cannot write {}", path.display());
+    let mut keeper =
+        Keeper::create(&path, Arc::clone(names), spec.profile.planned_duration(), A::HAS_REVISIONS)
+            .with_context(cannot_write)?;
 
     // Only the first shard of the trial fills the keys.
-    let filled = if spec.shard.index == 0 {
+    if spec.shard.index == 0 {
         let mut keys: Vec<u32> = names.cold_before_load().collect();
         let reads = store.operations.iter().any(|operation| *operation != StoreOperation::Put);
         if reads && names.of_profile().len() <= FILL_MAX {
@@ -85,12 +90,12 @@ pub(super) fn with_access<A: Access>(
         }
         // This runtime ends here, and closes its connections. One that stayed open while nothing polls it would not respond
         // to a ping, and an etcd that is asked to stop would wait six seconds for it.
-        block_on_local(&on_this_thread()?, store.fill(&keys))
-            .map_err(|reason| anyhow!("filling the keys: {reason}"))?
-    } else {
-        Recorder::default()
-    };
-    let (mut trial, leaves) = operation::measure(&store, plan, spec, stop, events)?;
+        let filled = block_on_local(&on_this_thread()?, store.fill(&keys));
+        keeper.add_step(filled.map_err(|reason| anyhow!("filling the keys: {reason}"))?);
+    }
+    let load = || operation::measure(&store, plan, spec, stop, events);
+    let (mut trial, leaves) = keeper.during(&store.workers, load).with_context(cannot_write)??;
+    let leaves = Vec::from_iter(leaves.iter().map(|shared| std::mem::take(&mut *shared.lock())));
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
     rejections::record_unknown(&mut trial.trial, leaves.iter().map(|left| &left.unknown));
 
@@ -99,55 +104,43 @@ pub(super) fn with_access<A: Access>(
         times.new_leaders.extend(new_leaders.map(|at| at.saturating_sub(trial.started_ns)));
     }
 
-    let mut findings = Vec::from_iter(one_sided(&leaves, &trial));
-    let mut steps = vec![filled];
+    let mut findings = Vec::from_iter(one_sided(&leaves));
     let mut takes_no_write = None;
     let after_load = async {
-        let rewritten = check::last_failed(&leaves);
-        steps.push(store.wait_for_recovery(&rewritten).await?);
+        let rewritten = keeper.last_failed();
+        keeper.add_step(store.wait_for_recovery(&rewritten).await?);
         if !A::HAS_REVISIONS && store.operations.contains(&StoreOperation::Cas) {
             match store.swap_in_vain().await {
-                Ok(recorder) => steps.push(recorder),
+                Ok(recorder) => keeper.add_step(recorder),
                 Err(finding) => findings.push(finding),
             }
         }
         if findings.is_empty() && !stop.is_cancelled() && spec.shard.index == 0 {
             match store.write_after_load(&rewritten).await {
-                Ok(recorder) => steps.push(recorder),
+                Ok(recorder) => keeper.add_step(recorder),
                 Err(finding) => takes_no_write = Some(finding),
             }
         }
-        store.read_all(leaves.iter().chain(&steps).flat_map(|recorder| &recorder.records)).await
+        store.read_all(keeper.touched()).await
     };
     let runtime = on_this_thread()?;
     match block_on_local(&runtime, after_load) {
-        Ok(recorder) => steps.push(recorder),
+        Ok(recorder) => keeper.add_step(recorder),
         Err(finding) => findings.push(finding),
     }
     findings.extend(takes_no_write.clone());
     let equal = block_on_local(&runtime, store.access.equal_states());
 
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
-    let mut entries = history_entries(&leaves, names, 0);
-    entries.extend(history_entries(&steps, names, 1 << 32));
-    if !stop.is_cancelled() && consistency::misses_writes_at_the_end(&entries) {
+    if !stop.is_cancelled() && keeper.misses_writes_at_the_end().with_context(cannot_write)? {
         std::thread::sleep(LAG_PAUSE);
-        let touched = leaves.iter().chain(&steps).flat_map(|recorder| &recorder.records);
         // If this fails, the earlier reads stand.
-        let again = block_on_local(&runtime, store.read_all(touched));
-        entries.extend(history_entries(again.ok().as_slice(), names, 2 << 32));
+        if let Ok(again) = block_on_local(&runtime, store.read_all(keeper.touched())) {
+            keeper.add_step(again);
+        }
     }
-    if !A::HAS_REVISIONS || leaves.iter().any(|left| left.doubts_revisions) {
-        entries.iter_mut().for_each(|entry| entry.revision = None);
-    }
-    entries.sort_by_key(|entry| entry.start);
-    let path = out.join(HISTORY_FILE);
-    std::fs::create_dir_all(out)
-        .and_then(|()| history::write(&path, &entries))
-        .with_context(|| format!("cannot write {}", path.display()))?;
-
     let Examination { judgement: judged, mut anomalies, other_findings } =
-        consistency::examine(&entries, STEPS_MAX);
+        keeper.finish().with_context(cannot_write)?;
     let mut verdict = judged.verdict;
     if spec.shard.of > 1 {
         verdict = verdict.max(Verdict::Undecided);
@@ -157,7 +150,9 @@ pub(super) fn with_access<A: Access>(
     if !is_whole {
         verdict = Verdict::Undecided;
         anomalies.clear();
-        findings.push(format!("{dropped} operations exceeded the history's limit and were not recorded"));
+        findings.push(format!(
+            "{dropped} operations were not recorded, since they came faster than the check took them"
+        ));
     }
     match equal {
         Ok(()) => {}
@@ -188,7 +183,8 @@ pub(super) fn with_access<A: Access>(
         let undecided = || format!("its history is undecided: {}", findings.join("; "));
         trial.trial.add_fact(Fact::Unproven(takes_no_write.unwrap_or_else(undecided)));
     }
-    let result = StoreResult { consistency: verdict, operations: entries.len(), keys: judged.keys, findings };
+    let result =
+        StoreResult { consistency: verdict, operations: judged.operations, keys: judged.keys, findings };
     Ok((trial, result))
 }
 
@@ -203,36 +199,12 @@ fn sentence(first: &Counterexample, other_keys: usize) -> String {
 }
 
 /// Says so if all writes of the measured load failed, or all its reads. Any store would pass with such a history.
-fn one_sided(workers: &[Recorder], measurement: &Measurement) -> Option<String> {
-    let is_measured = |record: &&Record| {
-        let at_s = clock::seconds(record.start.saturating_sub(measurement.started_ns));
-        measurement
-            .trial
-            .phases
-            .iter()
-            .any(|phase| phase.measured && (phase.start_s..phase.end_s).contains(&at_s))
-    };
-    let have_all_failed = |kinds: [Kind; 2]| {
-        let records = workers.iter().flat_map(|worker| &worker.records).filter(is_measured);
-        let mut of_kinds = records.filter(|record| kinds.contains(&record.kind)).peekable();
-        let has_failed =
-            |record: &Record| matches!(record.outcome, Completion::Refused | Completion::Unknown);
-        of_kinds.peek().is_some() && of_kinds.all(has_failed)
-    };
-    let sides = [("write", [Kind::Put, Kind::Cas]), ("read", [Kind::Get, Kind::GetStale])];
-    let (side, _) = sides.into_iter().find(|(_, kinds)| have_all_failed(*kinds))?;
+fn one_sided(workers: &[Recorder]) -> Option<String> {
+    let writes = Vec::from_iter(workers.iter().map(|worker| worker.writes));
+    let reads = Vec::from_iter(workers.iter().map(|worker| worker.reads));
+    let have_all_failed =
+        |side: &[Outcomes]| side.iter().any(|it| it.has_failure) && !side.iter().any(|it| it.has_success);
+    let (side, _) =
+        [("write", writes), ("read", reads)].into_iter().find(|(_, side)| have_all_failed(side))?;
     Some(format!("no {side} of the load succeeded"))
-}
-
-/// Converts the records of some workers to history entries; their processes are numbered from `first`.
-fn history_entries(workers: &[Recorder], names: &KeyNames, first: u64) -> Vec<Entry> {
-    let of = |(worker, recorder): (u64, &Recorder)| {
-        let process = move |lane: u32| first + (worker << 24) + u64::from(lane);
-        recorder
-            .records
-            .iter()
-            .map(|record| record.entry(process(record.lane), names.in_files(record.key)))
-            .collect::<Vec<_>>()
-    };
-    (0_u64..).zip(workers).flat_map(of).collect()
 }

@@ -191,7 +191,7 @@ fn each_anomaly_says_why_no_order_fits() {
             "the swap from A to B and the swap from A to C both succeeded, but a value can be replaced only once",
         ),
     ] {
-        assert_eq!(examine(&entries, 0).anomalies[0].counterexample(0).reason, reason);
+        assert_eq!(examine(&entries, 0, Scope::Whole).anomalies[0].counterexample(0).reason, reason);
     }
 }
 
