@@ -67,7 +67,14 @@ impl JobOptions<'_> {
         json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "labels": labels },
+            "metadata": {
+                "labels": labels,
+                // An autoscaler takes a pod of a Job for one that can start again elsewhere, but the run would be lost.
+                "annotations": {
+                    "karpenter.sh/do-not-disrupt": "true",
+                    "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
+                },
+            },
             "spec": {
                 "restartPolicy": "Never",
                 "automountServiceAccountToken": false,
@@ -128,5 +135,27 @@ async fn patched(pod: &Value, file: &Path, kubectl: &Kubectl) -> anyhow::Result<
     match patched.as_object().into_iter().flatten().find(|(key, _)| pod.get(key).is_none()) {
         Some((key, _)) => anyhow::bail!("unknown key `{key}`; a pod template has `metadata` and `spec`"),
         None => Ok(patched),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_autoscaler_may_evict_a_pod_of_a_run() {
+        let options = JobOptions {
+            name: "run",
+            shards: 2,
+            image: Some("queuebench"),
+            program: "queuebench",
+            secrets: &[],
+            pod_template: None,
+            start_timeout: Duration::ZERO,
+            deadline: Duration::ZERO,
+        };
+        let annotations = &options.pod(&json!({}))["metadata"]["annotations"];
+        assert_eq!(annotations["karpenter.sh/do-not-disrupt"], "true");
+        assert_eq!(annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"], "false");
     }
 }

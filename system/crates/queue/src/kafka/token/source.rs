@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde::Deserialize;
+use serde_json::Value;
 
 /// No profile can name a command or a file, so a shared one runs and reads nothing.
 pub const VARIABLES: [&str; 2] = ["KAFKA_TOKEN_COMMAND", "KAFKA_TOKEN_FILE"];
@@ -41,8 +42,7 @@ pub struct Token {
 struct Described {
     #[serde(alias = "access_token")]
     token: String,
-    /// In seconds.
-    expires_in: Option<f64>,
+    expires_in: Option<Value>,
     #[serde(default)]
     extensions: BTreeMap<String, String>,
 }
@@ -75,11 +75,21 @@ impl Token {
         if !extensions.iter().all(|(key, value)| is_key(key) && is_word(value)) {
             return Err("gave wrong `extensions`; want keys of letters, and values without spaces".to_owned());
         }
-        let stated = expires_in.and_then(|seconds| after(made, seconds));
+        let stated = expires_in.as_ref().map(seconds).transpose()?.and_then(|seconds| after(made, seconds));
         let token =
             Self { expires: stated.into_iter().chain(claimed_end(&token)).min(), text: token, extensions };
         if token.has_expired() { Err("gave a token that has expired".to_owned()) } else { Ok(token) }
     }
+}
+
+/// Reads `expires_in`. OAuth has a number there, and Azure the same as text.
+fn seconds(expires_in: &Value) -> Result<f64, String> {
+    let number = match expires_in {
+        Value::String(text) => text.parse().ok(),
+        other => other.as_f64(),
+    };
+    let number = number.filter(|number| number.is_finite());
+    number.ok_or_else(|| "gave a wrong `expires_in`; want a number of seconds".to_owned())
 }
 
 fn after(start: SystemTime, seconds: f64) -> Option<SystemTime> {
@@ -89,7 +99,7 @@ fn after(start: SystemTime, seconds: f64) -> Option<SystemTime> {
 /// The claim `exp` of a JSON Web Token.
 fn claimed_end(token: &str) -> Option<SystemTime> {
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
-    after(UNIX_EPOCH, serde_json::from_slice::<serde_json::Value>(&claims).ok()?["exp"].as_f64()?)
+    after(UNIX_EPOCH, serde_json::from_slice::<Value>(&claims).ok()?["exp"].as_f64()?)
 }
 
 impl Source {
@@ -210,6 +220,7 @@ mod tests {
             ("opaque".to_owned(), 60),
             (format!("head.{claims}.signature"), 300),
             (r#"{ "access_token": "opaque", "expires_in": 900, "token_type": "Bearer" }"#.to_owned(), 450),
+            (r#"{ "access_token": "opaque", "expires_in": "3599", "refresh_token": "" }"#.to_owned(), 1_800),
             (format!(r#"{{ "token": "head.{claims}.", "expires_in": 900 }}"#), 300),
         ] {
             let line = format!("echo '{printed}'");
@@ -228,6 +239,7 @@ mod tests {
             ("echo Bearer hush", "gave no token"),
             (r#"echo '{ "token": ["hush"] }'"#, "gave no token"),
             (r#"echo '{ "token": "hush", "expires_in": 0 }'"#, "has expired"),
+            (r#"echo '{ "token": "hush", "expires_in": "hush" }'"#, "wrong `expires_in`"),
             (r#"echo '{ "token": "hush", "extensions": { "a b": "c" } }'"#, "wrong `extensions`"),
             ("yes hush", "KAFKA_TOKEN_COMMAND"),
         ] {
