@@ -377,6 +377,9 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             // Add what the shards could not know, before the schedule judges the trial.
             journal.complete_trial(name, finished);
         }
+        if self.testbed.is_at_fixed_limit() {
+            schedule.give_up(order.benchmark);
+        }
         let Decision { keep, line_for_user } =
             schedule.take_result(benchmark, order, &result, &mut journal.record);
         close_bar(&bar, &result, line_for_user.as_deref(), &journal.record);

@@ -39,6 +39,7 @@ pub(crate) mod warm_up;
 
 use queuebench_harness::user_code::UserCode;
 
+use super::trial::limits::Limit;
 use benchmark::{Benchmark, TrialResult};
 use external::{FullServers, UsageLock};
 use servers::Servers;
@@ -67,6 +68,8 @@ pub(crate) struct Testbed {
     broken_passes: Vec<BrokenPass>,
     usage_locks: Vec<UsageLock>,
     full_servers: FullServers,
+    /// Whether the latest trial failed because it ran out of open files.
+    pub(crate) is_at_fixed_limit: bool,
 }
 
 /// A pass in which a subject broke its guarantee, of a warm-up that the testbed began by itself: while other servers
@@ -123,6 +126,7 @@ impl Testbed {
             broken_passes: Vec::new(),
             usage_locks: Vec::new(),
             full_servers: FullServers::default(),
+            is_at_fixed_limit: false,
         }
     }
 
@@ -273,6 +277,7 @@ impl Testbed {
         bar: &TrialBar,
     ) -> TrialResult {
         let request = &benchmark.request;
+        self.is_at_fixed_limit = false;
         if let Err(reason) = self.ready_servers(benchmark, bar).await {
             return TrialResult::Failed(reason);
         }
@@ -294,7 +299,10 @@ impl Testbed {
         match finished {
             Ok(finished) if is_interrupted => TrialResult::Interrupted(Box::new(finished)),
             Ok(finished) => TrialResult::Whole(Box::new(finished)),
-            Err(failure) => TrialResult::Failed(with_causes(&*failure)),
+            Err(failure) => {
+                self.is_at_fixed_limit = matches!(failure.downcast_ref(), Some(Limit::OpenFiles));
+                TrialResult::Failed(with_causes(&*failure))
+            }
         }
     }
 

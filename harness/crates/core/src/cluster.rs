@@ -7,6 +7,10 @@ pub mod view;
 
 /// The most nodes that a subject starts.
 const NODES_MAX: u16 = 9;
+/// A mixed phase has one write in this many operations.
+pub const MIXED_EVERY: u32 = 10;
+/// The most values that a worker remembers for the check after the load.
+pub const WRITTEN_MAX: u32 = 200_000;
 
 /// A cluster's settings and endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ mod many_clients;
 mod name;
 mod needs;
 mod overrides;
+mod own_limits;
 pub(crate) mod pipeline;
 pub(crate) mod program;
 mod release;

@@ -66,6 +66,11 @@ pub(crate) trait AnyTestbed {
         None
     }
 
+    /// Whether the latest trial failed on a limit that the same load would reach again.
+    fn is_at_fixed_limit(&self) -> bool {
+        false
+    }
+
     /// Adds to a record what is known of the servers.
     fn describe_servers(&self, record: &mut Run);
 
@@ -144,6 +149,10 @@ impl AnyTestbed for Testbed {
 
     fn stopped_at_limit(&self, benchmark: &Benchmark) -> Option<String> {
         Testbed::stopped_at_limit(self, &benchmark.request)
+    }
+
+    fn is_at_fixed_limit(&self) -> bool {
+        self.is_at_fixed_limit
     }
 
     fn describe_servers(&self, record: &mut Run) {

@@ -49,6 +49,10 @@ pub(crate) trait Schedule {
         Decision { keep: Keep::Always, line_for_user: None }
     }
 
+    /// Says that the benchmark at `index` has failed in a way that the same load would again. A schedule that repeats no
+    /// load ignores it.
+    fn give_up(&mut self, _index: usize) {}
+
     /// Writes into a point's record what the schedule has found. The engine calls it at the end of the stage.
     fn write_findings(&self, record: &mut Run);
 }

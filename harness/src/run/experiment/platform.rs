@@ -33,8 +33,8 @@ pub(crate) fn check_open_files(profile: &Profile, subjects: &[SubjectRequest]) -
     let too_many = needs.filter(|(files, subject)| *files > limit && subject.obstacle(profile).is_none());
     let Some((files, subject)) = too_many.max_by_key(|(files, _)| *files) else { return Ok(()) };
     Err(Usage::new(format!(
-        "{} needs about {files} open files for these topics and clients, and this machine's limit of open files is {limit}; \
-         raise it with `ulimit -n {files}`, which may need root, or give fewer",
+        "{} needs about {files} open files for this load, and this machine's limit of open files is {limit}; \
+         raise it with `ulimit -n {files}`, which may need root, or give fewer topics or clients",
         subject.name
     )))
 }

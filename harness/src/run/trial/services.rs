@@ -20,6 +20,8 @@ use tokio::task::JoinHandle;
 
 /// How long a service may take to listen; a processor waits for its broker meanwhile.
 const START_LIMIT: Duration = Duration::from_secs(60);
+/// The gateway takes so many connections beside those of the load, such as broken ones that it has not closed yet.
+const FURTHER_CONNECTIONS: u32 = 4_096;
 /// How often the services' task counts are polled.
 const TASKS_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one such poll.
@@ -54,10 +56,11 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    /// Starts the services that `config` describes and fills in their addresses. Processors use `name` for the streams,
-    /// topics and groups that they create.
+    /// Starts the services that `config` describes for a load of so many `producers`, and fills in their addresses.
+    /// Processors use `name` for the streams, topics and groups that they create.
     pub(crate) async fn start(
         config: &mut PipelineConfig,
+        producers: u16,
         strategy: Option<Strategy>,
         endpoints: &Endpoints<'_>,
         name: &str,
@@ -80,6 +83,9 @@ impl Services {
         let mut env = listen_on_free_port("API_PORT");
         env.insert("PROCESSOR_URL".to_owned(), urls.join(","));
         env.insert("INGEST_URL".to_owned(), ingest.url().to_owned());
+        // The gateway's default would shut out a part of a load with many producers.
+        let connections = u32::from(producers) * config.connections + FURTHER_CONNECTIONS;
+        env.insert("MAX_CONNECTIONS".to_owned(), connections.to_string());
         let gateway = start_service("api-gateway", format!("{name}-gateway"), env, logs).await?;
         config.gateway = authority(gateway.url());
         config.feeds = urls.iter().map(|url| authority(url)).collect();

@@ -20,7 +20,7 @@ impl SubjectRequest {
 
     /// Why this subject cannot do what the profile asks of its clients; `None` if it can.
     pub fn obstacle(&self, profile: &Profile) -> Option<String> {
-        if let Some(reason) = self.too_many_clients(profile) {
+        if let Some(reason) = self.too_many_clients(profile).or_else(|| self.too_many_writes(profile)) {
             return Some(reason);
         }
         if profile.workload.groups == 0 && !self.backend.traits().has_queue_clients {

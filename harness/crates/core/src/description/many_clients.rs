@@ -18,8 +18,6 @@ struct ClientLimits {
 const WITH_OWN_THREADS: ClientLimits = ClientLimits { producers: 256, consumers: 512 };
 /// Where a client has several threads of its library, or a process on its server.
 const WITH_HEAVY_CLIENTS: ClientLimits = ClientLimits { producers: 1_024, consumers: 1_024 };
-/// Our threads, the histograms' file and the like.
-const FURTHER_FILES: u64 = 64;
 
 /// What one shard opens in the course of a trial.
 pub(crate) struct ShardSize {
@@ -51,7 +49,7 @@ struct Excess {
 
 impl SubjectRequest {
     /// What its topics and clients cost; `None` if its clients cannot share threads.
-    fn footprint(&self, profile: &Profile) -> Option<Footprint> {
+    pub(super) fn footprint(&self, profile: &Profile) -> Option<Footprint> {
         match self.backend.family() {
             Family::Queue | Family::Composite => Some(self.abilities(profile).footprint()),
             Family::InProcessQueue => Some(Footprint {
@@ -97,17 +95,6 @@ impl SubjectRequest {
         Some(format!(
             "it can have {most} {clients} and the load has {wanted}, since each takes {cost_of_each}; {way_out}"
         ))
-    }
-
-    /// About how many files one shard has open. 0 if that is not known.
-    pub fn open_files(&self, profile: &Profile) -> u64 {
-        let Some(footprint) = self.footprint(profile) else { return 0 };
-        let [for_topic, for_producer, for_consumer] = footprint.files.map(u64::from);
-        let size = ShardSize::from_profile(profile);
-        u64::from(size.topics) * for_topic
-            + u64::from(size.producers) * for_producer
-            + u64::from(size.consumers) * for_consumer
-            + FURTHER_FILES
     }
 
     /// About how long each trial needs to open its topics and connect its clients, and to remove them again.

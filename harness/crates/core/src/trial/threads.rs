@@ -19,8 +19,6 @@ use super::phase::{ReplyReceiver, ReplySender};
 use super::{STEP_TIMEOUT, Topic, TrialConfig, TrialError};
 use crate::runtime;
 
-/// Up to so many producers have a thread each, however few cores the machine has. So have as many consumers.
-pub(super) const THREADS_MIN: usize = 8;
 /// Of the clients that share threads, so many connect at a time. A server's backlog of new connections may be 128.
 const CONNECTING_MAX: usize = 64;
 /// The clients of a thread close one after the other, and each may block it for so long.
@@ -35,8 +33,7 @@ pub(super) fn needed_for(clients: usize, topic: &dyn Topic, config: &TrialConfig
     if has_users_code || !topic.receivers().share_threads() {
         return clients;
     }
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    clients.min(cores.max(THREADS_MIN))
+    clients.min(runtime::shared_threads_max())
 }
 
 /// Makes a client's future on its thread.

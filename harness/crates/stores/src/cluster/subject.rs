@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::StatusCode;
 use md5::{Digest as _, Md5};
+use queuebench_harness::cluster::{MIXED_EVERY, WRITTEN_MAX};
 use queuebench_harness::envelope;
 use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
 use queuebench_harness::plan::Plan;
@@ -16,11 +17,6 @@ use serde::Deserialize;
 use super::client::{Call, Client, RequestError};
 use super::{ClusterConfig, ClusterOperation};
 use crate::rejections::quote;
-
-/// A mixed phase has one write in this many operations.
-const MIXED_EVERY: u64 = 10;
-/// The most values that a worker remembers for the check after the load.
-const WRITTEN_MAX: usize = 200_000;
 
 /// A cluster under load.
 pub(super) struct Cluster {
@@ -118,7 +114,7 @@ impl Worker for ClusterWorker {
     fn is_write(&self, operation: Operation) -> bool {
         match self.operations[operation.phase] {
             ClusterOperation::PutData => true,
-            ClusterOperation::Mixed => operation.slot % MIXED_EVERY == MIXED_EVERY - 1,
+            ClusterOperation::Mixed => (operation.slot + 1).is_multiple_of(MIXED_EVERY.into()),
             ClusterOperation::Lookup => false,
         }
     }
@@ -181,7 +177,7 @@ impl ClusterWorker {
         match self.client.ask(operation.lane, Call::Put(&written.path(), written.value())).await {
             Ok((StatusCode::OK, _)) => {
                 let mut left = self.left.borrow_mut();
-                if left.written.len() < WRITTEN_MAX {
+                if left.written.len() < WRITTEN_MAX as usize {
                     left.written.push(written);
                 } else {
                     left.forgotten += 1;

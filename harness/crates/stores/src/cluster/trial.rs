@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use queuebench_harness::cluster::WRITTEN_MAX;
 use queuebench_harness::event::Event;
 use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
@@ -58,11 +59,9 @@ pub fn measure(
     }
     let forgotten: u64 = leaves.iter().map(|left| left.forgotten).sum();
     if forgotten > 0 {
-        events(Event::Warning {
-            text: format!(
-                "{forgotten} acknowledged values exceeded the limit and were not read back after the load"
-            ),
-        });
+        trial.trial.add_fact(Fact::Unproven(format!(
+            "{forgotten} acknowledged values were not read back, since a trial checks {WRITTEN_MAX} for each producer"
+        )));
     }
     let wrong: u64 = leaves.iter().map(|left| left.wrong).sum();
     let delivery = &mut trial.trial.delivery;

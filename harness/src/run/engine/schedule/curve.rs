@@ -317,6 +317,10 @@ impl Climber {
 }
 
 impl Schedule for Climbs {
+    fn give_up(&mut self, index: usize) {
+        self.rounds.give_up(index);
+    }
+
     fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration) {
         self.rounds.begin(benchmarks, elapsed);
         self.are_rounds_over = false;

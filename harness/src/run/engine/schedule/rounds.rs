@@ -61,6 +61,8 @@ pub(crate) struct Rounds {
     benchmarks_begun: usize,
     /// The comparisons that were open when the budget ran out.
     left_open: Vec<String>,
+    /// The benchmarks of the present batch that get no further trial.
+    given_up: BTreeSet<usize>,
 }
 
 /// A further round of `auto`.
@@ -86,6 +88,7 @@ impl Rounds {
             is_for_unlucky_only: false,
             benchmarks_begun: 0,
             left_open: Vec::new(),
+            given_up: BTreeSet::new(),
         }
     }
 
@@ -105,7 +108,7 @@ impl Rounds {
         elapsed: Duration,
     ) -> Option<Vec<usize>> {
         if (self.planned_rounds as usize) < self.fixed_rounds.map_or(TRIALS_MIN, |rounds| rounds as usize) {
-            return Some((0..benchmarks.len()).collect());
+            return self.without_given_up((0..benchmarks.len()).collect());
         }
         if let Some(rounds) = self.fixed_rounds {
             return self.choose_repeats(rounds, benchmarks, records, elapsed);
@@ -117,6 +120,7 @@ impl Rounds {
         let (so_far, table) = summarized(record);
         let open_limits = self.gates.open_limits(record);
         let mut round = wanted_round(&benchmarks.first()?.profile, &so_far, &table, &open_limits)?;
+        round.benchmarks = self.without_given_up(round.benchmarks)?;
 
         // Disturbed trials are left out of the figures only if every subject has enough calm ones. So the unlucky
         // subjects that alone lack calm trials get every second round to themselves, and the end of the budget if a
@@ -161,12 +165,19 @@ impl Rounds {
                 limits.push(limit.what);
             }
         }
-        if chosen.is_empty() || !self.fits_budget(chosen.len(), elapsed) {
+        let chosen = self.without_given_up(chosen.into_iter().collect())?;
+        if !self.fits_budget(chosen.len(), elapsed) {
             return None;
         }
         self.steps
             .push_back(Step::Say(format!("repeating a trial that is set aside by {}", limits.join("; "))));
-        Some(chosen.into_iter().collect())
+        Some(chosen)
+    }
+
+    /// Returns those of the `chosen` benchmarks that may get another trial, or `None` if none may.
+    fn without_given_up(&self, mut chosen: Vec<usize>) -> Option<Vec<usize>> {
+        chosen.retain(|index| !self.given_up.contains(index));
+        if chosen.is_empty() { None } else { Some(chosen) }
     }
 
     /// Whether the time budget has room for `trials` more trials, if they take as long as those of the latest round.
@@ -241,6 +252,11 @@ impl Schedule for Rounds {
     fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
         self.planned_rounds = 0;
         self.benchmarks_begun += benchmarks.len();
+        self.given_up.clear();
+    }
+
+    fn give_up(&mut self, index: usize) {
+        self.given_up.insert(index);
     }
 
     /// Returns the next step of the present round, and plans a new round when that one is used up.

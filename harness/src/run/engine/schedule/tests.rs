@@ -56,6 +56,19 @@ fn each_round_rotates_the_subjects_and_reverses_the_points() {
 }
 
 #[test]
+fn a_benchmark_that_failed_on_a_fixed_limit_gets_no_further_trial() {
+    let benchmarks = benchmarks(&[0, 0]);
+    let mut rounds = Rounds::new(&benchmarks[0].profile, &Gates::default(), vec![String::new()]);
+    rounds.begin(&benchmarks, Duration::ZERO);
+    let mut tried = Vec::new();
+    while let Some(Step::RunTrial(order)) = rounds.next(&benchmarks, &[&Run::default()], Duration::ZERO) {
+        tried.push(order.benchmark);
+        rounds.give_up(0);
+    }
+    assert_eq!(tried, [0, 1, 1]);
+}
+
+#[test]
 fn probes_and_holds_send_the_messages_of_their_phase() {
     let (benchmarks, step) = (benchmarks(&[0]), Duration::from_secs(1));
     let task = CapacityTask { slo: Vec::new(), bounds: BOUNDS, step, time_limit: step * 60 };

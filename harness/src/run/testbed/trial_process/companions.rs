@@ -45,7 +45,17 @@ impl Companions {
         match &mut client {
             ClientSettings::Pipeline { config: pipeline, strategy, witnesses, .. } => {
                 let endpoints = servers.endpoints(request);
-                started.services = Some(Services::start(pipeline, *strategy, &endpoints, name, logs).await?);
+                started.services = Some(
+                    Services::start(
+                        pipeline,
+                        profile.workload.all_producers(),
+                        *strategy,
+                        &endpoints,
+                        name,
+                        logs,
+                    )
+                    .await?,
+                );
                 // A witness is a control queue, which shows whether a restarted server has lost its data.
                 *witnesses = witness::queues(pipeline.queue, &endpoints, name);
                 config = client.to_json();
