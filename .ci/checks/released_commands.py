@@ -73,9 +73,6 @@ def write_inputs(source: Path, folder: Path) -> None:
     }
     for name, example in copies.items():
         shutil.copy(examples / example, folder / name)
-    # The changelog's upgrade step for k6's options.
-    options = folder / "options.json"
-    options.write_text(options.read_text().replace(', "abortOnFail": true', ""))
 
 
 def value_of(flag: str, arguments: list[str]) -> str:

@@ -19,8 +19,10 @@ mod thresholds;
 
 /// Top-level keys that describe the load if there are no `scenarios`.
 const SHORTCUTS: [&str; 4] = ["vus", "duration", "iterations", "stages"];
+/// What `k6 inspect --execution-requirements` adds. Both follow from the scenarios.
+const REQUIREMENTS: [&str; 2] = ["totalDuration", "maxVUs"];
 /// Known keys without effect here: they configure the script, HTTP or k6's output.
-const WITHOUT_EFFECT: [&str; 35] = [
+const WITHOUT_EFFECT: [&str; 38] = [
     "batch",
     "batchPerHost",
     "blacklistIPs",
@@ -32,6 +34,7 @@ const WITHOUT_EFFECT: [&str; 35] = [
     "dns",
     "executionSegmentSequence",
     "ext",
+    "features",
     "hosts",
     "httpDebug",
     "insecureSkipTLSVerify",
@@ -39,10 +42,12 @@ const WITHOUT_EFFECT: [&str; 35] = [
     "localIPs",
     "maxRedirects",
     "metricSamplesBufferSize",
+    "noConnectionReuse",
     "noCookiesReset",
     "noSetup",
     "noTeardown",
     "noUsageReport",
+    "noVUConnectionReuse",
     "paused",
     "setupTimeout",
     "summaryTimeUnit",
@@ -73,9 +78,11 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
         let key = if options.has("results") { "results" } else { "root_group" };
         return Err(options.about(key, "belongs to a k6 result; give the options that the test was run with"));
     }
-    options.refuse_unknown(
-        &[&SHORTCUTS[..], &["scenarios", "thresholds"], &limits::KEYS, &WITHOUT_EFFECT].concat(),
-    )?;
+    let mut known = [&SHORTCUTS[..], &["scenarios", "thresholds"], &limits::KEYS, &WITHOUT_EFFECT].concat();
+    if has_requirements(options) {
+        known.extend(REQUIREMENTS);
+    }
+    options.refuse_unknown(&known)?;
     options.remark_no_effect(&WITHOUT_EFFECT);
     let scenarios = in_sequence(scenarios(options)?)?;
     limits::check(options, &scenarios)?;
@@ -93,12 +100,19 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     }
 }
 
+/// Whether k6 has worked out the options' requirements. It has then turned their shortcuts into a scenario, and left both in.
+fn has_requirements(options: &Mapping<'_>) -> bool {
+    options.has("scenarios") && REQUIREMENTS.iter().all(|key| options.has(key))
+}
+
 /// Reads the scenarios as k6 does: the shortcut keys define one scenario and cannot be combined with `scenarios`.
 fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileError> {
     let Some(scenarios) = options.table("scenarios")? else {
         return Ok(vec![Scenario::from_shortcuts(options)?]);
     };
-    if let Some(shortcut) = SHORTCUTS.into_iter().find(|key| options.has(key)) {
+    if let Some(shortcut) = SHORTCUTS.into_iter().find(|key| options.has(key))
+        && !has_requirements(options)
+    {
         return Err(options.about(shortcut, "cannot be combined with `scenarios`; set it in a scenario"));
     }
     let names: Vec<_> = scenarios.keys().collect();

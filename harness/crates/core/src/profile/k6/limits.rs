@@ -1,23 +1,15 @@
-//! The options with which k6 sends less, or otherwise, than its scenarios say. Each is refused unless the phases keep it anyway.
+//! The options with which k6 sends less than its scenarios say. Each is refused unless the phases keep it anyway.
 
 use super::scenario::{Scenario, span};
 use crate::profile::document::Mapping;
 use crate::profile::{Phase, ProfileError, RateShape};
 
-pub(super) const KEYS: [&str; 5] =
-    ["rps", "minIterationDuration", "executionSegment", "noConnectionReuse", "noVUConnectionReuse"];
+pub(super) const KEYS: [&str; 3] = ["rps", "minIterationDuration", "executionSegment"];
 
 const STATE_THE_RATE: &str =
     "take it out, and state the rate in a scenario with the executor constant-arrival-rate";
 
 pub(super) fn check(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result<(), ProfileError> {
-    for key in ["noConnectionReuse", "noVUConnectionReuse"] {
-        if options.flag(key)? {
-            return Err(
-                options.about(key, "cannot be kept, since a producer keeps its connection; take it out")
-            );
-        }
-    }
     if options.text("executionSegment")?.is_some_and(|segment| !["0:1", "1", "100%"].contains(&segment)) {
         let message = "asks for a part of the load; take it out, and give the scenarios the rates and users of that part";
         return Err(options.about("executionSegment", message));

@@ -47,7 +47,10 @@ fn scenarios_become_phases_and_thresholds_gates() {
             "*.crowd.error_share < 0.01",
         ]
     );
-    let [remark] = &remarks[..] else { panic!("{remarks:#?}") };
+    let [remark, abort] = &remarks[..] else { panic!("{remarks:#?}") };
+    assert!(
+        abort.contains("line 21: `thresholds.http_req_duration{scenario:crowd}[0].abortOnFail` does not end")
+    );
     assert!(
         remark.starts_with("load.json, line 15: `scenarios.crowd.vus` counts users who send again as soon")
     );
@@ -146,6 +149,20 @@ fn options_may_be_pasted_from_a_script() {
 }
 
 #[test]
+fn options_may_come_from_k6_inspect() {
+    let plain = r#""paused": null, "vus": 3, "duration": "1m0s", "rps": null, "dns": { "ttl": null }, "new": null,
+        "thresholds": { "http_req_failed": [{ "threshold": "rate\u003c0.1", "abortOnFail": true, "delayAbortEval": null }] }"#;
+    let derived = r#""scenarios": { "default": { "executor": "constant-vus", "startTime": null, "vus": 3, "duration": "1m0s" } },
+        "totalDuration": "1m30s", "maxVUs": 3"#;
+    for text in [format!("{{ {plain}, \"scenarios\": null }}"), format!("{{ {plain}, {derived} }}")] {
+        let profile = imported(&text).profile;
+        assert_eq!(closed(&profile.phases), [("default", 3, 60.0)]);
+        assert_eq!(profile.gates, ["*.default.error_share < 0.1"]);
+    }
+    assert!(refused("{ duration: 5s, maxVUs: 9 }").contains("`maxVUs` is unknown"));
+}
+
+#[test]
 fn rates_use_their_time_unit_and_ramp_from_zero() {
     let profile = imported(
         r#"{ "scenarios": {
@@ -208,11 +225,6 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         ("\"vus\"", "\"rate\": 5, \"vus\"", ", line 15: `scenarios.crowd.rate` is unknown"),
         ("\"thresholds\"", "\"treshold\"", ", line 19: `treshold` is unknown (did you mean `thresholds`?)"),
         ("\"scenarios\"", "\"vus\": 5, \"scenarios\"", ", line 2: `vus` cannot be combined with"),
-        (
-            "\"p(95)<250\"",
-            "{ \"threshold\": \"p(95)<250\", \"abortOnFail\": true }",
-            ", line 20: `thresholds.http_req_duration[0].abortOnFail` cannot be kept",
-        ),
         ("\"climb\": {", "\"climb\" {", ", line 3: is no JSON"),
     ] {
         let error = refused(&CLIMB.replacen(from, to, 1));
@@ -250,8 +262,7 @@ fn a_limit_on_the_load_is_kept_or_refused() {
     for (load, option, refusal) in [
         (users, "rps: 20", Some("`rps` allows 20/s, and phase `default` could send faster")),
         (users, "minIterationDuration: 1s", Some("allows the users of phase `default` 10.0/s")),
-        (users, "rps: 0, minIterationDuration: 0s, noConnectionReuse: false, executionSegment: '0:1'", None),
-        (users, "noConnectionReuse: true", Some("`noConnectionReuse` cannot be kept")),
+        (users, "rps: 0, minIterationDuration: 0s, noConnectionReuse: true, executionSegment: '0:1'", None),
         (users, "executionSegment: '0:1/2'", Some("`executionSegment` asks for a part")),
         (arrivals, "rps: 20, minIterationDuration: 500ms", None),
         (arrivals, "rps: 19", Some("`rps` allows 19/s")),

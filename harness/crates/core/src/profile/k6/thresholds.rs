@@ -38,8 +38,8 @@ pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
                     threshold.refuse_unknown(&["threshold", "abortOnFail", "delayAbortEval"])?;
                     if threshold.flag("abortOnFail")? {
                         let message =
-                            "cannot be kept, since gates are judged when the load is over; take it out";
-                        return Err(threshold.about("abortOnFail", message));
+                            "does not end the load early: a missed threshold fails the run at its end";
+                        threshold.remark("abortOnFail", message);
                     }
                     threshold.text("threshold")?.ok_or_else(|| threshold.about("threshold", "is missing"))?
                 }
