@@ -90,7 +90,7 @@ def _faults(dice: Dice) -> Scenario:
     else:
         it.profile |= dice.some({"shards": [2]})
     if dice.chance(0.3):
-        # No fault can hit this one.
+        # No fault can hit this one, so the run must be refused.
         it.profile["subjects"]["memory"] = {}
     return _with_mode(dice, it, _TIMELINE_MODES)
 
@@ -128,7 +128,7 @@ def _limits(dice: Dice) -> Scenario:
     it.excuse = subjects.limit_deliveries(it.subject, it.settings, attempts + dice.pick(-1, 0, 0, 1))
     subjects.shorten_ack_wait(it.subject, it.settings)
     if dice.chance(0.5):
-        # The run goes on with this one if it skips the other.
+        # If the other cannot run the profile, the run must not go on with this one.
         it.profile["subjects"]["memory"] = {}
         return _with_mode(dice, it, _ALL_MODES | {"sweep": 6})
     it.profile["phase"][0]["duration"] = "4s" if it.subject == "nats" else "15s"
