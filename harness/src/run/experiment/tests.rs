@@ -111,6 +111,21 @@ fn a_flag_a_set_key_and_a_swept_key_give_the_same_load() {
 }
 
 #[test]
+fn a_rate_leaves_a_pause_alone_unless_it_names_it() {
+    let text = "name = 'rests'\nworkload.payload = '128B'\nphase = [\
+        { name = 'rush', model = 'open', rate = '900/s', duration = '1s' }, \
+        { name = 'rest', model = 'open', rate = '0/s', duration = '1s' }]";
+    let rates_after = |word: &str| {
+        let mut profile = queuebench_harness::profile::Profile::parse(text, "test").unwrap();
+        let change = super::assignment::Assignment::from_set(word);
+        super::assignment::apply(&[change], &mut profile, &mut []).unwrap();
+        Vec::from_iter(profile.phases.iter().map(|phase| super::workers::constant_rate(phase).unwrap_or(0.0)))
+    };
+    assert_eq!(rates_after("rate=50/s"), [50.0, 0.0]);
+    assert_eq!(rates_after("phase.rest.rate=50/s"), [900.0, 50.0]);
+}
+
+#[test]
 fn numbers_are_read_as_text_where_the_keys_want_that() {
     let keys = "--set kafka.properties.'fetch.min.bytes'=5 --set kafka.linger_ms=7 --set description=1";
     let experiment = resolve(&format!("--backends kafka {keys}")).unwrap();

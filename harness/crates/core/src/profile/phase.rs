@@ -40,7 +40,7 @@ pub struct Phase {
     #[serde(default, deserialize_with = "any_case::word")]
     pub consumers: Consumers,
     /// For the last phase, after one that built a backlog: end this long after the backlog is gone. The `duration` is then the
-    /// longest that it may last.
+    /// longest that it may last, and a trial that reaches it is not verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_after_drain: Option<Span>,
     /// For a store: `put` (default), `get`, `get-serializable`, `mixed`, `cas` or `range`. For a cluster: `lookup` (default),

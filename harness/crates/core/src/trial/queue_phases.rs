@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_model::{Backlog, Trial};
+use queuebench_model::{Backlog, Fact, Trial};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -57,6 +57,8 @@ struct Resumed {
 pub(super) struct Findings {
     pub(super) backlog: Option<Backlog>,
     built: Option<BacklogBuilt>,
+    /// Why a phase with `end_after_drain` did not get all of its load.
+    late_drain: Option<String>,
     /// By phase, as counted at its end.
     unassigned: Vec<Option<assignment::Unassigned>>,
 }
@@ -71,8 +73,11 @@ struct BacklogBuilt {
 
 impl Findings {
     /// Corrects the size of the backlog in `trial` by the final counts, and adds to each phase how many consumers had
-    /// no partition.
+    /// no partition. A drain that came too late leaves the trial not verified.
     pub(super) fn add_to(self, trial: &mut Trial, groups: u16) {
+        if let Some(cause) = self.late_drain {
+            trial.add_fact(Fact::Incomplete(cause));
+        }
         // The backlog was counted just after its phase, when the next one may have sent its first messages.
         if let Some(backlog) = &mut trial.backlog
             && let Some(built) = self.built
@@ -120,7 +125,7 @@ impl Threads for QueuePhases<'_> {
             end
         };
         match self.config.profile.phases[usize::from(order.index)].consumers {
-            Consumers::Running => self.run_with_consumers(order, load, emit).await,
+            Consumers::Running => self.run_with_consumers(order, load).await,
             Consumers::Paused | Consumers::Absent => self.build_backlog(order, load, emit).await,
         }
     }
@@ -174,12 +179,7 @@ impl<'a> QueuePhases<'a> {
 
     /// Awaits the `load` of a phase in which consumers receive. If they were paused before, it resumes them and times
     /// how they drain the backlog.
-    async fn run_with_consumers(
-        &self,
-        order: &PhaseOrder,
-        load: impl Future<Output = PhaseEnd>,
-        emit: &dyn Fn(Event),
-    ) -> PhaseEnd {
+    async fn run_with_consumers(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
         let resumed = Resumed {
             at: clock::now(),
             due_before: self.due_so_far.get(),
@@ -211,11 +211,11 @@ impl<'a> QueuePhases<'a> {
         if let Some(after) = end_after_drain
             && !order.halt.is_triggered()
         {
-            let text = format!(
-                "phase {}: the backlog was not gone {after} before its longest `duration` of {} was over",
+            let cause = format!(
+                "phase {} reached its `duration` of {} before the backlog had been gone for {after}",
                 phase.name, phase.duration
             );
-            emit(Event::Warning { text });
+            self.findings.borrow_mut().late_drain = Some(cause);
         }
         end
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use queuebench_model::LoadVerdict;
+use queuebench_model::{LoadVerdict, Outcome};
 use queuebench_queue::Queue;
 use queuebench_queue::memory::{FullPolicy, Memory, MemoryConfig};
 use queuebench_queue::message::Message;
@@ -137,6 +137,31 @@ fn a_backlog_includes_the_messages_that_the_queue_has_not_taken_yet() {
     );
     let backlog = outcome.trial.backlog.unwrap();
     assert!(backlog.time_to_parity_s > 0.4, "{backlog:?}");
+}
+
+/// 300 messages wait for one worker, and 100 more arrive each second.
+fn drain_under_load(work: &str, longest: &str) -> Measurement {
+    run_null(&format!(
+        "name = 'drain'\nworkload = {{ payload = '128B', consumers = 1 }}\nconsumer.work = '{work}'\n\
+         phase = [{{ name = 'build', model = 'open', rate = '3k/s', duration = '100ms', consumers = 'paused' }}, \
+         {{ name = 'drain', model = 'open', rate = '100/s', duration = '{longest}', end_after_drain = '100ms' }}]"
+    ))
+}
+
+#[test]
+fn a_phase_ends_soon_after_its_backlog_is_gone() {
+    let Measurement { trial, partial, .. } = drain_under_load("10us", "2m");
+    let drain = &trial.phases[1];
+    let after_drain_s = drain.end_s - drain.start_s - trial.backlog.unwrap().time_to_parity_s;
+    assert!((0.09..60.0).contains(&after_drain_s), "{after_drain_s}");
+    assert_eq!((trial.outcome(), partial), (Outcome::Kept, false));
+}
+
+#[test]
+fn a_backlog_that_outlasts_its_phase_leaves_the_trial_not_verified() {
+    let trial = drain_under_load("1ms", "150ms").trial;
+    let cause = "phase drain reached its `duration` of 150ms before the backlog had been gone for 100ms";
+    assert_eq!((trial.outcome().cause(), trial.delivery.lost), (Some(cause), 0));
 }
 
 fn drained(consumers: &str, drain_first: bool) -> queuebench_model::Backlog {

@@ -59,10 +59,12 @@ impl Trial {
         self.judge();
     }
 
-    /// Replaces the counts and all facts with what a ledger has found. `counts.lost` has all the missing messages.
+    /// Replaces the counts and the facts with what a ledger has found. `counts.lost` has all the missing messages. A ledger
+    /// cannot see that a part of the trial did not take place, so such a fact stays.
     pub fn take_ledger(&mut self, counts: Delivery, anomalies: Vec<Violation>, unfinished: Option<String>) {
         let end = LedgerEnd { acknowledged: counts.acknowledged, missing: counts.lost, unfinished };
-        self.facts = vec![Fact::Counted(end)];
+        self.facts.retain(|fact| matches!(fact, Fact::Incomplete(_)));
+        self.facts.insert(0, Fact::Counted(end));
         self.facts.extend(anomalies.into_iter().map(Fact::Anomaly));
         self.delivery = counts;
         if let Some(witness) = self.witness.as_ref().filter(|witness| !witness.is_apart) {
