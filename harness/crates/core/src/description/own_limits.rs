@@ -17,17 +17,17 @@ impl SubjectRequest {
     pub fn open_files(&self, profile: &Profile) -> u64 {
         let size = ShardSize::from_profile(profile);
         let [topics, producers, consumers] = [size.topics, size.producers, size.consumers].map(u64::from);
-        let threads;
-        let of_clients;
-        if let Some(footprint) = self.footprint(profile) {
-            let shared = runtime::shared_threads_max() as u64;
-            threads = producers.min(shared) + consumers.min(shared);
-            let [for_topic, for_producer, for_consumer] = footprint.files.map(u64::from);
-            of_clients = topics * for_topic + producers * for_producer + consumers * for_consumer;
-        } else {
-            threads = producers + if self.backend.traits().has_consumers { consumers } else { 0 };
-            of_clients = self.connections_for_requests(profile, producers);
-        }
+        let Some(footprint) = self.footprint(profile) else {
+            // Each client has a thread of its own.
+            let threads = producers + if self.backend.traits().has_consumers { consumers } else { 0 };
+            return self.connections_for_requests(profile, producers)
+                + threads * FILES_OF_THREAD
+                + FURTHER_FILES;
+        };
+        let shared = runtime::shared_threads_max() as u64;
+        let threads = producers.min(shared) + consumers.min(shared);
+        let [for_topic, for_producer, for_consumer] = footprint.files.map(u64::from);
+        let of_clients = topics * for_topic + producers * for_producer + consumers * for_consumer;
         of_clients + threads * FILES_OF_THREAD + FURTHER_FILES
     }
 
