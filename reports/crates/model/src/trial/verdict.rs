@@ -174,6 +174,11 @@ impl Trial {
         let Some(service) = &self.service else { return };
         if service.has_gap && service.may_be_done {
             draft.doubt_loss();
+        } else if let Some(letters) = &service.dead_letters {
+            // Other messages may still come, but not one that was read among the dead letters.
+            let dead = letters.ours.saturating_sub(draft.lost).min(draft.not_received);
+            draft.not_received -= dead;
+            draft.lost += dead;
         }
         // Only the user can excuse a result: what a broker may drop says nothing of the service's own work.
         draft.excuse(ViolationKind::Lost);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Delivery, Outcome};
+use crate::{Arrivals, Delivery, Outcome, ServiceFigures};
 
 /// Of a queue that lost 5 of 100 messages, refused one more, and altered none.
 fn lossy() -> Trial {
@@ -53,4 +53,14 @@ fn neither_the_order_of_the_facts_nor_a_way_through_a_record_changes_the_verdict
         assert_eq!(verdict(lossy(), facts().rev()), wanted, "{chosen:b}");
         assert_eq!(verdict(stored.clone(), facts()), wanted, "{chosen:b}");
     }
+}
+
+#[test]
+fn a_dead_letter_has_failed_although_other_messages_may_still_come() {
+    let mut trial = lossy();
+    trial.take_ledger(trial.delivery.clone(), Vec::new(), Some("the clients had errors".to_owned()));
+    let dead_letters = Some(Arrivals { ours: 3, ..Arrivals::named("failed") });
+    trial.take_service(ServiceFigures { dead_letters, ..ServiceFigures::default() });
+    assert_eq!((trial.delivery.lost, trial.not_received), (3, 2));
+    assert_eq!(trial.delivery.violations, ["3 messages were dead-lettered"]);
 }
