@@ -16,6 +16,9 @@ use crate::service::{ALL_KEYS, Destination, Gap, Group as _, Published, Results}
 
 /// The pause between two looks at a queue of dead letters.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// A queue that does not answer for so long is away, and not just busy. While the node of a classic queue is down, a look gets
+/// no error, but waits.
+const OUTAGE: Duration = Duration::from_secs(3);
 
 /// Notes why we would miss the dead letters in `name`, or harm others.
 pub(super) async fn judge(
@@ -98,6 +101,9 @@ struct Looks {
     /// Whether a message has left it, or a consumer could take one. An arrival at the same time would not show.
     has_outflow: bool,
     longest_pause: Duration,
+    /// When the first look since `last_at` began.
+    asked_at: Option<Instant>,
+    longest_silence: Duration,
 }
 
 impl Growth {
@@ -118,6 +124,7 @@ impl Growth {
     }
 
     async fn look(&mut self) -> Result<(), QueueError> {
+        self.looks.note_question(Instant::now());
         let state = self.depth.look().await?;
         self.looks.note(state.lag.unwrap_or(0), state.members != Some(0), Instant::now());
         Ok(())
@@ -133,6 +140,8 @@ impl Looks {
             arrived: 0,
             has_outflow: false,
             longest_pause: Duration::ZERO,
+            asked_at: None,
+            longest_silence: Duration::ZERO,
         }
     }
 
@@ -142,12 +151,26 @@ impl Looks {
         self.longest_pause = self.longest_pause.max(now - self.last_at);
         self.last = depth;
         self.last_at = now;
+        if let Some(since) = self.asked_at.take() {
+            self.longest_silence = self.longest_silence.max(now - since);
+        }
+    }
+
+    fn note_question(&mut self, now: Instant) {
+        self.asked_at.get_or_insert(now);
     }
 
     /// Why more dead letters may have come than we counted. Ours have up to `largest_body` bytes.
     fn doubt(&self, queue: topology::Queue, largest_body: u64) -> Option<String> {
         if self.has_outflow {
             return Some("messages also left that queue".to_owned());
+        }
+        if self.longest_silence >= OUTAGE {
+            return Some(format!(
+                "that queue did not answer for {:.0} s, and RabbitMQ drops the dead letters of one that is away: give \
+                 --dead-letters its exchange",
+                self.longest_silence.as_secs_f64()
+            ));
         }
         if let Some(ttl) = queue.ttl
             && ttl <= self.longest_pause
@@ -173,7 +196,7 @@ impl Results for Growth {
     fn receive<'a>(&'a mut self, _: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             loop {
-                // A look that fails only makes the pause longer.
+                // A look that fails only makes the silence longer.
                 drop(self.look().await);
                 tokio::time::sleep(LOOK_PAUSE).await;
             }
@@ -235,6 +258,19 @@ mod tests {
             let doubt = looks.doubt(queue, 100).unwrap_or_default();
             assert!(doubt.contains(wanted) && doubt.is_empty() == wanted.is_empty(), "{queue:?}: {doubt}");
             assert_eq!(looks.arrived, arrived, "{depths:?}");
+        }
+    }
+
+    #[test]
+    fn a_queue_that_was_away_may_have_missed_dead_letters() {
+        for (away_ms, is_gap) in [(300, false), (4_000, true)] {
+            let start = Instant::now();
+            let mut looks = Looks::new(0, start);
+            looks.note_question(start);
+            looks.note_question(start + Duration::from_millis(away_ms - 100));
+            looks.note(0, false, start + Duration::from_millis(away_ms));
+            looks.note(0, false, start + Duration::from_secs(9));
+            assert_eq!(looks.doubt(Queue::default(), 100).is_some(), is_gap, "{away_ms} ms");
         }
     }
 }
