@@ -42,7 +42,7 @@ const UNKNOWN: &str = "unknown";
 /// Further leftovers are only counted.
 const NAMES_MAX: usize = 10;
 
-/// A service's group or stage cannot be found. A report of nothing would only bury that.
+/// A place that the user named for a service cannot be found. A report of nothing would only bury that.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Misnamed(pub(crate) String);
@@ -192,7 +192,7 @@ impl Admission {
             return;
         }
         // Only the broker's own refusal counts here. A trial reports a broker that does not answer.
-        let checked = tokio::time::timeout(TIME_LIMIT, check_names(config, queue)).await;
+        let checked = tokio::time::timeout(TIME_LIMIT, check_names(config, queue, profile)).await;
         if let Ok(Err(error @ QueueError::Failed { .. })) = checked {
             self.refusal = Some(error.to_string());
             self.is_misnamed = true;

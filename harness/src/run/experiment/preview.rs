@@ -189,9 +189,17 @@ fn trial_length(profile: &Profile) -> Duration {
     profile.planned_duration() + time_behind(profile).min(profile.drain_deadline.0) + TRIAL_OVERHEAD
 }
 
-/// Estimates the time of one round: a trial of every subject that can run the load, at every point.
+/// Estimates the time of one round: a trial of every subject that can run the load, at every point. That of a service
+/// includes its wait for dead letters.
 fn round_length(points: &[Point]) -> Duration {
-    points.iter().map(|point| times(trial_length(&point.profile), able(point).len())).sum()
+    let mut round = Duration::ZERO;
+    for point in points {
+        for subject in able(point) {
+            let wait = subject.service().map_or(Duration::ZERO, |service| service.wait_for_dead_letters());
+            round = round.saturating_add(trial_length(&point.profile)).saturating_add(wait);
+        }
+    }
+    round
 }
 
 /// The time that the clients of all subjects take to connect, in one round.

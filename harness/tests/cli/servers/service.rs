@@ -60,6 +60,14 @@ impl Host {
         queuebench(self.dir.path(), &words(&format!("load --at {at} --message cart.json {flags}")))
     }
 
+    /// A name in `flags` gives the error `wanted` once, and no report.
+    pub(super) fn refuses_name(&self, flags: &str, wanted: &str) {
+        let run = self.load_service(&format!("{flags} --rate 10/s --duration 1s"));
+        assert_fails(&run, 1, wanted);
+        let errors = words(&text(&run.stderr)).join(" ");
+        assert_eq!((errors.matches(wanted).count(), text(&run.stdout).as_str()), (1, ""), "{errors}");
+    }
+
     fn concluded(&self) -> Value {
         record(self.dir.path())["conclusion"]["subjects"][0].take()
     }

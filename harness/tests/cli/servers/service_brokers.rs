@@ -210,6 +210,11 @@ fn long_check_a_load_through_rabbitmq_harms_nobody_and_knows_the_brokers_own_doi
     let plain = Broker::at(&host, &host.address);
     let managed = Broker::at(&host, &format!("{}?management=http://127.0.0.1:{}", host.address, owner.0));
     owner.queue("carts", &json!({}));
+    host.refuses_name("--to cards --group carts", "there is no queue or exchange `cards`");
+    host.refuses_name("--to carts --key new --group carts", "there is no exchange `carts`");
+    host.refuses_name("--to carts --results bils --match body", "there is no exchange `bils`");
+    host.refuses_name("--to carts --group carts --then rerty", "there is no queue `rerty`");
+    host.refuses_name("--to carts --group carts --dead-letters fialed", "there is no queue `fialed`");
     refuses_before_sending(&owner, &plain, &managed);
     notices_limits(&owner, &plain, &managed);
     counts_dead_letters_below_limits(&owner, &plain, &managed);

@@ -236,6 +236,28 @@ impl Kafka<'_> {
         assert_eq!(letters.len(), 4);
     }
 
+    fn blames_nobody_for_an_open_transaction_in_the_input(&self) {
+        let transactions = json!({ "transactional_id": "early", "max_messages": 2, "interval_ms": 25_000 });
+        let queue = self.0.create("held", &json!({ "partitions": 1, "transactions": transactions }));
+        self.commit("waiting", "held", 0);
+        let mut group = self.watch("held", "waiting").expect("it is watched");
+        let runtime = &self.0.runtime;
+        let producer = runtime.block_on(Producer::open(&queue, 2)).expect("a producer");
+        let open = runtime.block_on(producer.publish(Message::new("other"))).expect("sent");
+        self.look_until(&mut *group, "the transaction is open", |state| state.lag == Some(1));
+
+        let load = "--to held --rate 10/s --duration 200ms";
+        let with_results = format!("{load} --results output --match body --timeout 1s");
+        for flags in [&with_results, &format!("{load} --group waiting --drain-deadline 1s")] {
+            crate::assert_fails(&self.0.load_service(flags), 1, "open transaction in the topic `held`");
+        }
+
+        // Its second message ends the transaction. Then nothing excuses a service that gives no result.
+        runtime.block_on(async { producer.publish(Message::new("other")).await.expect("sent").await });
+        assert_eq!(runtime.block_on(open), Outcome::Acknowledged);
+        crate::assert_exit(&self.0.load_service(&with_results), 4);
+    }
+
     fn sees_what_members_read(&self) {
         self.topic("later");
         self.join("fresh", "consumer", "later");
@@ -318,6 +340,7 @@ fn long_check_a_topic_that_we_may_not_describe_may_be_a_stage() {
 
     let kafka = Kafka(&host);
     kafka.does_not_take_an_open_transaction_for_the_end();
+    kafka.blames_nobody_for_an_open_transaction_in_the_input();
     kafka.hide("later");
     let mut group = kafka.watch("input", "fresh").expect("it is watched");
     let state = kafka.look_until(&mut *group, "it answers", |_| true);

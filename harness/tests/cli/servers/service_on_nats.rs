@@ -188,6 +188,39 @@ impl Nats {
         }
     }
 
+    async fn takes_silence_only_from_a_subject_that_a_stream_knows(&self) {
+        for (config, subject, wanted) in [
+            (&self.config, "done", ""),
+            (&self.config, "shop.eu.paid", ""),
+            (&self.config, "shop.*.paid", ""),
+            (&self.config, "shop.eu.piad", "no stream names or holds it"),
+            (&self.config, "doen", "no stream names or holds it"),
+            (&self.least, "seen.done", "may not ask for its stream"),
+        ] {
+            let cause = cause(read(config, &named("least"), subject).await.finish(&mut Vec::new()).await);
+            assert!(cause.contains(wanted) && cause.is_empty() == wanted.is_empty(), "{subject}: {cause}");
+        }
+    }
+
+    /// The server sends an advisory only to those who are connected.
+    async fn notices_a_break_among_the_advisories(&self, host: &Host) {
+        self.api("STREAM.CREATE.KEPT", &json!({ "name": "KEPT", "subjects": ["kept"] })).await;
+        self.consumer("KEPT", json!({ "ack_policy": "explicit" })).await;
+        let mut group = self.watch("kept", "billing").await.expect("it is watched");
+        assert_eq!(group.look().await.expect("it answers").gap, None);
+        host.server.restart().await.expect("it starts again");
+        let answered = async {
+            loop {
+                if let Ok(state) = group.look().await {
+                    return state;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let cause = cause(tokio::time::timeout(PATIENCE, answered).await.expect("it answers again").gap);
+        assert!(cause.contains("may have missed that its consumer gave up"), "{cause}");
+    }
+
     async fn holds_results_against_their_stream(&self) {
         let full = json!({ "subjects": ["bills"], "max_msgs": 2, "discard": "new" });
         let shared = json!({ "subjects": ["bills", "mails"], "max_msgs": 6, "discard": "new" });
@@ -289,19 +322,21 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
     let config = QueueConfig::fresh("nats", &QueueSpec::new("unused", address)).expect("it is built in");
     let mut least = json!(config);
     least["nats"]["auth"] = json!({ "user-password": { "user": "least", "password": "least" } });
-    host.runtime.block_on(async {
+    let nats = host.runtime.block_on(async {
         let nats = Nats {
             owner: async_nats::connect(address).await.expect("it listens"),
             config,
             least: serde_json::from_value(least).expect("valid settings"),
         };
         nats.leaves_out_the_servers_copies().await;
+        nats.takes_silence_only_from_a_subject_that_a_stream_knows().await;
         nats.holds_results_against_their_stream().await;
         nats.notices_what_it_has_not_heard().await;
         nats.notices_a_consumer_that_gives_up().await;
         nats.watches_a_mirror_and_no_other_copy().await;
         nats.reports_duplicates().await;
         nats.pushes_out_only_what_is_acknowledged().await;
+        nats
     });
 
     // Without the right to ask about streams, only the first acknowledgement shows that the consumer reads another.
@@ -316,6 +351,7 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
     for right in ["may not subscribe to `$JS.EVENT", "may not ask `$JS.API.STREAM.LIST`"] {
         assert!(warnings.contains(right), "{warnings}");
     }
+    host.runtime.block_on(nats.notices_a_break_among_the_advisories(&host));
 }
 
 #[test]

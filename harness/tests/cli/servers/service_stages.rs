@@ -110,9 +110,10 @@ fn a_service_is_followed_through_each_retry_and_into_its_dead_letters() {
         text(&unnamed.stdout)
     );
 
-    let mistyped = host.load_service(&load.replace("shop", "shpo"));
-    assert_fails(&mistyped, 1, "has no group `shpo` (did you mean `shop`?)");
-    assert_eq!((text(&mistyped.stderr).matches("shpo").count(), text(&mistyped.stdout).as_str()), (1, ""));
+    host.refuses_name("--to carts --group shpo", "has no group `shpo` (did you mean `shop`?)");
+    host.refuses_name("--to cards --results bills --match body", "there is no stream `cards`");
+    host.refuses_name("--to carts --group shop --then carts-rerty", "there is no stream `carts-rerty`");
+    assert!(host.tell("EXISTS cards bills carts-rerty").starts_with(":0"));
 }
 
 #[test]
@@ -134,6 +135,7 @@ fn dead_letters_are_read_until_the_timeout_and_a_gap_there_is_no_pass() {
     let load = "--to carts --group shop --rate 10/s --duration 100ms";
     let late = host.load_service(&format!("{load} --dead-letters failed --timeout 3s"));
     assert_exit(&late, 4);
+    assert!(text(&late.stderr).contains("this takes about 4 s"), "{}", text(&late.stderr));
 
     // All results are there, but nothing shows this user whether an empty stream has lost entries.
     host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping +info");
@@ -146,10 +148,34 @@ fn dead_letters_are_read_until_the_timeout_and_a_gap_there_is_no_pass() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
+fn a_stream_of_results_must_exist_at_the_end_and_the_last_search_must_succeed() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let address = host.server.address().to_owned();
+    let _service = host.serve_with(Duration::ZERO, move |_, body| {
+        // The user `app` keeps the connections that it has, and gets no new one.
+        exchange(&address, &format!("XADD fresh * payload '{body}'\r\nACL SETUSER app off\r\nQUIT\r\n"));
+        Vec::new()
+    });
+    let load = "--to carts --rate 10/s --duration 100ms";
+    let results = format!("{load} --match body.cart --timeout 1s --results");
+    assert_exit(&host.load_service(&format!("{results} fresh")), 0);
+    let mistyped = host.load_service(&format!("{results} frseh"));
+    assert_fails(&mistyped, 1, "there is no stream `frseh`");
+    assert!(!text(&mistyped.stdout).contains("gave no result"), "{}", text(&mistyped.stdout));
+
+    host.tell("ACL SETUSER app on >hunter2 ~* +@all");
+    let at = format!("redis=redis://app:hunter2@{}", host.server.address());
+    let locked_out = format!("load --at {at} --message cart.json {load} --group shop");
+    assert_fails(&queuebench(host.dir.path(), &words(&locked_out)), 1, "may miss retries and dead letters");
+}
+
+#[test]
 #[ignore = "needs NATS"]
 fn long_check_retries_and_dead_letters_are_followed_on_nats() {
     let host = Host::start("nats", ProcessCrash, "");
     host.follows_retries("--to carts.messages --group shop", "carts-retry.messages", "carts-dlt.messages");
+    host.refuses_name("--to cards --results bills --match body", "no stream stores the subject `cards`");
 }
 
 #[test]
@@ -157,4 +183,12 @@ fn long_check_retries_and_dead_letters_are_followed_on_nats() {
 fn long_check_retries_and_dead_letters_are_followed_on_kafka() {
     let host = Host::start("kafka", ProcessCrash, "");
     host.follows_retries("--to carts --group shop", "carts-retry", "carts-dlt");
+    for flags in [
+        "--to cards --results carts-dlt --match body",
+        "--to carts --results cards --match body",
+        "--to carts --group shop --then cards",
+        "--to carts --group shop --dead-letters cards",
+    ] {
+        host.refuses_name(flags, "there is no topic `cards`");
+    }
 }

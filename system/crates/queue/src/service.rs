@@ -270,6 +270,11 @@ pub trait Group: Send + Sync {
         Box::pin(async { Ok(Neighbours::default()) })
     }
 
+    /// Why the broker itself keeps our last messages from the group just now.
+    fn hold_up(&mut self) -> BoxFuture<'_, Option<Gap>> {
+        Box::pin(async { None })
+    }
+
     /// Two with the same id have the same messages in their lag.
     fn id(&self) -> String;
 }
@@ -349,6 +354,12 @@ pub(crate) trait Broker: Client {
     fn read<'a>(_: &'a Self::Config, _from: &'a Destination) -> Opening<'a, Box<dyn Results>> {
         Box::pin(async { Err(unsupported(Self::NAME)) })
     }
+
+    /// Fails if `read` would not find the destination. The default suits a reader that creates and takes nothing.
+    fn find<'a>(config: &'a Self::Config, from: &'a Destination) -> Opening<'a, ()> {
+        let reading = Self::read(config, from);
+        Box::pin(async move { reading.await.map(drop) })
+    }
 }
 
 fn unsupported(backend: &'static str) -> QueueError {
@@ -395,6 +406,14 @@ macro_rules! brokers {
         pub fn watch<'a>(queue: &'a QueueConfig, to: &'a Destination, group: &'a str) -> BoxFuture<'a, Result<Box<dyn Group>, QueueError>> {
             match queue {
                 $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::watch(config, to, group),)+
+                _ => Box::pin(async { Err(unsupported(queue.backend())) }),
+            }
+        }
+
+        /// Fails if [`read`] would not find the destination. It creates nothing, and takes no message.
+        pub fn find<'a>(queue: &'a QueueConfig, from: &'a Destination) -> BoxFuture<'a, Result<(), QueueError>> {
+            match queue {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client as Broker>::find(config, from),)+
                 _ => Box::pin(async { Err(unsupported(queue.backend())) }),
             }
         }

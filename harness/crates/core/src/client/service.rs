@@ -93,6 +93,8 @@ pub(crate) struct Service {
     /// The trial's one consumer takes them.
     pub(crate) observers: Mutex<Observers>,
     queue: SingleQueue,
+    /// The observers have it too.
+    published: service::Published,
     messages: Arc<MessageSet>,
     lines: Arc<Lines>,
     trial_id: u64,
@@ -115,7 +117,7 @@ impl Service {
             .as_ref()
             .ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
         let messages = profile.read_messages(source)?;
-        let to = config.destination(messages.has_keys() || profile.workload.has_keys());
+        let to = config.destination(profile);
         let queue = service::attach(broker, &to).await?;
         // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
         if !config.allow_harm {
@@ -131,6 +133,7 @@ impl Service {
             under_way: Arc::new(UnderWay::new(ids, group, observers.results.is_some(), clock::now())),
             observers: Mutex::new(observers),
             queue,
+            published: to.published,
             messages: Arc::new(messages),
             lines: Arc::new(Lines::new(profile, seed, shard)?),
             trial_id,

@@ -133,13 +133,14 @@ impl ServiceConfig {
     }
 
     /// Where the run sends its messages.
-    pub(crate) fn destination(&self, has_keys: bool) -> Destination {
+    pub(crate) fn destination(&self, profile: &Profile) -> Destination {
         let other_topics = match &self.then[..] {
             [] => OtherTopics::All,
             [Then::Nothing] => OtherTopics::None,
             _ => OtherTopics::Repartitions,
         };
         let name = self.to.clone();
+        let has_keys = sends_keys(profile);
         Destination { name, field: self.field.clone(), has_keys, other_topics, ..Destination::default() }
     }
 
@@ -154,6 +155,11 @@ impl ServiceConfig {
     /// Where the messages that have failed arrive.
     pub fn dead_letters(&self) -> Option<&str> {
         self.dead_letters.as_deref().filter(|name| *name != NONE)
+    }
+
+    /// How long a trial goes on after its last message is done, since that may yet become a dead letter.
+    pub fn wait_for_dead_letters(&self) -> Duration {
+        if self.dead_letters().is_some() { self.timeout.0 } else { Duration::ZERO }
     }
 
     /// Whether the user has said both where retries go and where dead letters go, be that nowhere.
@@ -208,8 +214,7 @@ impl ServiceConfig {
         }
         self.check_names()?;
         self.check_results(messages)?;
-        let sends_keys = profile.workload.has_keys() || messages.is_some_and(MessageOutline::has_keys);
-        self.check_against_broker(sends_keys)?;
+        self.check_against_broker(sends_keys(profile))?;
 
         let deadline = profile.drain_deadline;
         let is_awaited = self.results.is_some() || self.dead_letters().is_some();
@@ -361,6 +366,13 @@ impl ServiceConfig {
         }
         Ok(())
     }
+}
+
+/// Whether the messages of a load have keys.
+pub(crate) fn sends_keys(profile: &Profile) -> bool {
+    // The check of the profile's files reports messages that cannot be read.
+    let outline = profile.message_outline().ok().flatten();
+    profile.workload.has_keys() || outline.is_some_and(|outline| outline.has_keys())
 }
 
 fn refuse(key: &'static str, reason: impl Into<String>) -> Result<(), KeyProblem> {

@@ -220,10 +220,6 @@ impl MessageSet {
     pub(crate) fn example(&self) -> Message {
         self.outline.example()
     }
-
-    pub(crate) fn has_keys(&self) -> bool {
-        self.outline.has_keys()
-    }
 }
 
 /// Returns the `{{id}}` of a trial's first message. The ids of the later messages count up from it.

@@ -156,10 +156,7 @@ impl Receivers for Service {
     }
 
     fn time_to_linger(&self) -> Duration {
-        if self.config.dead_letters().is_none() {
-            return Duration::ZERO;
-        }
-        self.config.timeout.0.saturating_sub(self.under_way.quiet_time(clock::now()))
+        self.config.wait_for_dead_letters().saturating_sub(self.under_way.quiet_time(clock::now()))
     }
 
     fn add_seen(&self, seen: Seen, trial: &mut Trial, profile: &Profile) {

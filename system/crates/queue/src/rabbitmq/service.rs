@@ -102,6 +102,20 @@ impl Broker for Rabbitmq {
             Ok(Box::new(tail::Tail::open(config, from).await?) as _)
         })
     }
+
+    fn find<'a>(config: &'a RabbitmqConfig, from: &'a Destination) -> Opening<'a, ()> {
+        Box::pin(async move {
+            if from.role == Role::DeadLetters {
+                return dead_letters::Growth::open(config, from).await.map(drop);
+            }
+            let mut connection = Connection::open(config).await?;
+            if !connection.has_exchange(&from.name).await? {
+                tail::check_unread_queue(&mut connection, from).await?;
+            }
+            connection.close().await;
+            Ok(())
+        })
+    }
 }
 
 fn failed(reason: String) -> QueueError {

@@ -1,12 +1,12 @@
 //! What our publishers have sent to a destination, for the observers of the same trial.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::Gap;
+use super::{Gap, Place};
 
 /// At least so many of the newest messages are remembered, and at most twice as many. That takes about 19 MB.
 const REMEMBERED: usize = 500_000;
@@ -24,6 +24,8 @@ struct Record {
     has_forgotten: bool,
     first_place: Option<(String, u64)>,
     has_duplicates: bool,
+    /// By partition.
+    last_offsets: BTreeMap<u32, u128>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,6 +82,18 @@ impl Published {
     /// The stream and the sequence number of our first message.
     pub(crate) fn first_place(&self) -> Option<(String, u64)> {
         self.0.lock().first_place.clone()
+    }
+
+    /// The broker has told the place of one of our messages.
+    pub fn note_place(&self, place: Place) {
+        let mut record = self.0.lock();
+        let last = record.last_offsets.entry(place.partition).or_default();
+        *last = place.offset.max(*last);
+    }
+
+    /// The offset of our last message in each partition that has one.
+    pub fn last_offsets(&self) -> BTreeMap<u32, u128> {
+        self.0.lock().last_offsets.clone()
     }
 
     /// The broker has acknowledged a message and dropped it, since it has another with the same id.

@@ -3,7 +3,7 @@
 use queuebench_queue::service::{self, Load, LoadKeys};
 use queuebench_queue::{QueueConfig, QueueError};
 
-use crate::description::service::ServiceConfig;
+use crate::description::service::{ServiceConfig, sends_keys};
 use crate::profile::Profile;
 
 impl ServiceConfig {
@@ -20,7 +20,7 @@ impl ServiceConfig {
         let Ok(Some(outline)) = profile.message_outline() else { return Ok(Vec::new()) };
         let keys = if outline.has_unique_keys() {
             LoadKeys::Unique
-        } else if outline.has_keys() || profile.workload.has_keys() {
+        } else if sends_keys(profile) {
             LoadKeys::Shared
         } else {
             LoadKeys::None

@@ -1,15 +1,20 @@
 //! The connections that see what a service does.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use queuebench_queue::service::{
     self, Destination, Detour, Gap, Group, GroupState, Neighbour, Neighbours, OtherPartition, Relation,
     Results, Role, Sight,
 };
-use queuebench_queue::{QueueConfig, QueueError};
+use queuebench_queue::{Queue as _, QueueConfig, QueueError};
 
 use super::passing::Way;
 use crate::description::service::{ServiceConfig, Then};
+use crate::profile::Profile;
+
+/// For a connection that has sent nothing.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Observers {
@@ -33,21 +38,12 @@ impl Observers {
         if let Some(mut groups) = Groups::find(config, broker, to).await? {
             warnings.extend(groups.look_around(config, broker).await);
             let first = groups.look().await?;
-            for (index, (stage, sight)) in config.stages().zip(groups.sights_of_stages()).enumerate() {
-                // A queue that shows only its depth has nothing to read either.
-                if sight == Sight::Deliveries {
-                    continue;
-                }
-                let reader = service::read(broker, &destination(config, &stage.name, Role::Stage)).await?;
-                this.stages.push((index, reader));
+            for (index, from) in groups.stages_to_read(config) {
+                this.stages.push((index, service::read(broker, &from).await?));
             }
             this.groups = Some((groups, first));
         }
-        if let Some(name) = config.dead_letters() {
-            let from = Destination {
-                published: to.published.clone(),
-                ..destination(config, name, Role::DeadLetters)
-            };
+        if let Some(from) = destination_of_dead_letters(config, to) {
             this.dead_letters = Some(service::read(broker, &from).await?);
         }
         if let Some(from) = config.destination_of_results(to) {
@@ -70,12 +66,32 @@ pub(crate) fn unsearched(reason: &dyn std::fmt::Display) -> String {
     )
 }
 
-/// Finds a name that the broker does not have, before a run has begun. It reads nothing and sends nothing.
+/// Finds a name that the broker does not have, before a run has begun. It creates, takes and sends nothing.
 ///
 /// # Errors
 /// Says which name is wrong, or why the broker does not answer.
-pub async fn check_names(config: &ServiceConfig, broker: &QueueConfig) -> Result<(), QueueError> {
-    Groups::find(config, broker, &config.destination(false)).await.map(drop)
+pub async fn check_names(
+    config: &ServiceConfig,
+    broker: &QueueConfig,
+    profile: &Profile,
+) -> Result<(), QueueError> {
+    let to = config.destination(profile);
+    service::attach(broker, &to).await?.close(CLOSE_LIMIT).await?;
+    let mut places = Vec::new();
+    if let Some(groups) = Groups::find(config, broker, &to).await? {
+        places.extend(groups.stages_to_read(config).into_iter().map(|(_, from)| from));
+    }
+    places.extend(destination_of_dead_letters(config, &to));
+    places.extend(config.destination_of_results(&to));
+    for from in &places {
+        service::find(broker, from).await?;
+    }
+    Ok(())
+}
+
+fn destination_of_dead_letters(config: &ServiceConfig, to: &Destination) -> Option<Destination> {
+    let name = config.dead_letters()?;
+    Some(Destination { published: to.published.clone(), ..destination(config, name, Role::DeadLetters) })
 }
 
 fn destination(config: &ServiceConfig, name: &str, role: Role) -> Destination {
@@ -182,6 +198,23 @@ impl Groups {
     pub(crate) fn sights_of_stages(&self) -> impl Iterator<Item = Sight> {
         let named = self.stages.iter().filter(|stage| stage.relation != Relation::Retries);
         named.map(|stage| stage.group.sight())
+    }
+
+    /// The named stages whose messages can be read, each with its index.
+    fn stages_to_read(&self, config: &ServiceConfig) -> Vec<(usize, Destination)> {
+        let mut stages = Vec::new();
+        for (index, (stage, sight)) in config.stages().zip(self.sights_of_stages()).enumerate() {
+            // A queue that shows only its depth has nothing to read either.
+            if sight != Sight::Deliveries {
+                stages.push((index, destination(config, &stage.name, Role::Stage)));
+            }
+        }
+        stages
+    }
+
+    /// Why the broker itself keeps our last messages from the service's group just now.
+    pub(crate) async fn hold_up(&mut self) -> Option<Gap> {
+        self.main.hold_up().await
     }
 
     /// Asks each stage after the one before it, so that its end covers what that one has passed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use queuebench_queue::message::{Message, MessageId};
 use queuebench_queue::places::{Places, SinkOfPlaces};
-use queuebench_queue::service::Place;
+use queuebench_queue::service::{Place, Published};
 use queuebench_queue::{
     Completions, Outcome, PublishError, Publisher, Queue, QueueError, SingleQueue, Submitted, Token,
 };
@@ -32,6 +32,7 @@ pub(crate) struct ServicePublisher {
 struct Outcomes {
     of_trial: Arc<dyn Completions>,
     under_way: Arc<UnderWay>,
+    published: Published,
     in_flight: Mutex<HashMap<u64, (Sent, Option<Place>)>>,
 }
 
@@ -52,6 +53,7 @@ impl Completions for Outcomes {
 
 impl Places for Outcomes {
     fn stored_at(&self, token: Token, place: Place) {
+        self.published.note_place(place);
         if let Some((_, known)) = self.in_flight.lock().get_mut(&token.0) {
             *known = Some(place);
         }
@@ -63,13 +65,10 @@ impl ServicePublisher {
         let outcomes = Arc::new(Outcomes {
             of_trial,
             under_way: Arc::clone(&service.under_way),
+            published: service.published.clone(),
             in_flight: Mutex::default(),
         });
-        let sink: Arc<dyn Completions> = if service.under_way.has_group() {
-            Arc::new(SinkOfPlaces(Arc::clone(&outcomes) as _))
-        } else {
-            Arc::clone(&outcomes) as _
-        };
+        let sink: Arc<dyn Completions> = Arc::new(SinkOfPlaces(Arc::clone(&outcomes) as _));
         Ok(Self {
             client: service.queue.publisher(sink).await?,
             outcomes,

@@ -73,10 +73,6 @@ impl UnderWay {
         }
     }
 
-    pub(super) fn has_group(&self) -> bool {
-        self.passing.is_some()
-    }
-
     pub(crate) fn send(&self, sent: Sent) {
         let number = self.ids.number(sent);
         if let Some(awaited) = &self.awaited {

@@ -78,6 +78,11 @@ pub(super) async fn watch(
     };
     stop.run_until_cancelled::<_>(polling).await.unwrap_or(());
     let ended = clock::now();
+    let mut hold_up = None;
+    if service.under_way.not_passed() > 0 && unseen.is_none() {
+        let asked = tokio::time::timeout(FINISH_LIMIT, groups.hold_up()).await;
+        hold_up = asked.unwrap_or_else(|_| Some(Gap::unseen(&"the broker did not answer at the end")));
+    }
     let (grown, gap_of_search) = search_neighbours(groups, &service.config).await;
     let seen = &mut records.borrow_mut().seen;
     let is_unseen = unseen.is_some();
@@ -86,6 +91,7 @@ pub(super) async fn watch(
         seen.gaps.extend(unseen);
     }
     watcher.finish(seen, &grown, ended);
+    seen.gaps.extend(hold_up);
     seen.gaps.extend(gap_of_search);
     // If the last poll failed, the partitions may have moved unseen, so none is reported as standing still.
     if is_unseen && let Some(group) = &mut seen.figures.group {

@@ -22,6 +22,7 @@ use crate::service::{Broker, Destination, Group, Load, Opening, Results, Role, T
 
 mod displacement;
 mod group;
+mod input;
 mod markers;
 mod members;
 mod neighbours;
@@ -69,18 +70,25 @@ impl Broker for Kafka {
             if to.role == Role::Stage {
                 return Ok(Box::new(blocking::run("stage", move || Stage::find(config, group)).await??) as _);
             }
-            let wanted = to.other_topics;
-            let group = blocking::run("group", move || ConsumerGroup::find(config, group, wanted)).await??;
+            let to = to.clone();
+            let group = blocking::run("group", move || ConsumerGroup::find(config, group, to)).await??;
             Ok(Box::new(group) as _)
         })
     }
 
     fn read<'a>(config: &'a KafkaConfig, from: &'a Destination) -> Opening<'a, Box<dyn Results>> {
         let config = of_topic(config, from);
-        let role = from.role;
+        let from = from.clone();
         Box::pin(async move {
-            Ok(Box::new(blocking::run("results", move || Tail::open(config, role)).await??) as _)
+            Ok(Box::new(blocking::run("results", move || Tail::open(config, &from)).await??) as _)
         })
+    }
+
+    fn find<'a>(config: &'a KafkaConfig, from: &'a Destination) -> Opening<'a, ()> {
+        let config = of_topic(config, from);
+        Box::pin(
+            async move { blocking::run("topic", move || Admin::find(config, new_status()).map(drop)).await? },
+        )
     }
 }
 

@@ -193,11 +193,14 @@ impl Link {
         Ok(page.map(|page| page.consumers.unwrap_or_default()))
     }
 
-    /// How many messages with this subject a stream holds; `None` if we may not ask.
+    /// How many messages that fit this subject a stream holds; `None` if we may not ask.
     pub(super) async fn count(&mut self, stream: &str, subject: &str) -> Result<Option<u64>, QueueError> {
         let body = json!({ "subjects_filter": subject });
         let info: Option<Value> = self.ask(&format!("STREAM.INFO.{stream}"), &body).await?;
-        Ok(info.map(|info| info["state"]["subjects"][subject].as_u64().unwrap_or(0)))
+        Ok(info.map(|info| {
+            let by_subject = info["state"]["subjects"].as_object().into_iter().flatten();
+            by_subject.filter_map(|(_, count)| count.as_u64()).sum()
+        }))
     }
 
     /// `None` if we may not ask.

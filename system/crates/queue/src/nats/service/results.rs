@@ -12,13 +12,13 @@ use tokio::time::Instant;
 use super::SENDER_MARK;
 use super::link::{Link, Trouble};
 use super::stored::Tally;
-use super::streams::{Republished, overlap, republished};
+use super::streams::{Republished, Stream, overlap, republished};
 use super::unheard::Unheard;
 use crate::QueueError;
 use crate::message::Message;
 use crate::nats::connect::failed;
 use crate::nats::{BACKEND, NatsConfig};
-use crate::service::{Destination, Gap, Published, Results, Role};
+use crate::service::{Destination, Gap, Published, Results, Role, matches};
 
 /// The library drops results while so many are not taken.
 const RESULTS_MAX: usize = 65_536;
@@ -33,6 +33,8 @@ const FINISH_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct Tail {
     link: Link,
     subscriber: Subscriber,
+    subject: String,
+    role: Role,
     /// The subject that we send to.
     input: String,
     /// `None` if we may not list the streams.
@@ -71,6 +73,8 @@ impl Tail {
         Ok(Self {
             link,
             subscriber,
+            subject: subject.clone(),
+            role: from.role,
             input: input.name,
             republished,
             copies: 0,
@@ -151,7 +155,30 @@ impl Tail {
         self.link.await_server().await
     }
 
+    /// The server takes a subscription to any subject. So silence tells of the service only if a stream knows the subject: it
+    /// names it, or holds a message with it.
+    async fn gap_of_silence(&mut self) -> Result<Option<Gap>, QueueError> {
+        let subject = &self.subject;
+        let streams = self.link.streams_that_store(subject).await?;
+        for Stream { config, .. } in streams.iter().flatten() {
+            let is_named = config.subjects.iter().any(|stored| matches(subject, stored));
+            if is_named || self.link.count(&config.name, subject).await? > Some(0) {
+                return Ok(None);
+            }
+        }
+        let and = if streams.is_some() {
+            "no stream names or holds it"
+        } else {
+            "queuebench may not ask for its stream"
+        };
+        let cause = format!("nothing was published to the subject `{subject}`, and {and}: check --results");
+        Ok(Some(Gap { cause, explains_missing: true }))
+    }
+
     async fn compare_with_streams(&mut self) -> Result<Option<Gap>, QueueError> {
+        if self.role == Role::Main && self.heard == 0 {
+            return self.gap_of_silence().await;
+        }
         let until = Instant::now() + STORE_WAIT;
         for tally in self.tallies.iter().filter(|tally| tally.has_heard()) {
             let now = loop {
@@ -212,7 +239,7 @@ impl Results for Tail {
             let cause = format!(
                 "queuebench could not see whether the stream of its results has stored them: {reason}"
             );
-            Some(Gap { cause, explains_missing: false })
+            Some(Gap { cause, explains_missing: self.heard == 0 })
         })
     }
 

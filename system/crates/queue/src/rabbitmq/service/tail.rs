@@ -288,7 +288,10 @@ async fn watch_drops(config: &RabbitmqConfig, input: &Destination) -> Option<Abo
 }
 
 /// Whoever reads a queue takes its messages.
-async fn check_unread_queue(connection: &mut Connection, from: &Destination) -> Result<(), QueueError> {
+pub(super) async fn check_unread_queue(
+    connection: &mut Connection,
+    from: &Destination,
+) -> Result<(), QueueError> {
     let name = &from.name;
     let problem = match connection.queue_counts(name).await? {
         None => format!("there is no exchange `{name}`"),

@@ -23,6 +23,7 @@ const FINISH_LIMIT: Duration = Duration::from_secs(4);
 pub(super) struct Tail {
     control: Control,
     stream: String,
+    role: Role,
     field: Bytes,
     block_ms: String,
     /// The stream when we began; `None` if the user may not ask.
@@ -47,6 +48,7 @@ impl Tail {
         let mut tail = Self {
             control,
             stream: from.name.clone(),
+            role: from.role,
             field: super::field_of(from),
             block_ms: block_ms.to_string(),
             start,
@@ -141,6 +143,11 @@ impl Tail {
         Ok(())
     }
 
+    /// A service may create the stream with its first result. Until then, it looks like one whose name is mistyped.
+    fn awaits_first_result(&self) -> bool {
+        self.role == Role::Main && self.count == 0
+    }
+
     /// Reads to the end, and returns why a result may have escaped us.
     async fn reconcile(&mut self, into: &mut Vec<Message>) -> Result<Option<String>, ConnectionError> {
         let Some((start, end)) = self.start.zip(Extent::ask(&self.control, &self.stream).await?) else {
@@ -148,6 +155,11 @@ impl Tail {
         };
         self.read_until(end.last, into).await?;
         let stream = &self.stream;
+        if end == Extent::default() && self.awaits_first_result() {
+            return Ok(Some(format!(
+                "there is no stream `{stream}`, not even after the load: check --results"
+            )));
+        }
         let added_before = start.counts.map_or(0, |counts| counts.added);
         let unread = end.counts.and_then(|counts| counts.added.checked_sub(added_before + self.count));
         Ok(match unread {
@@ -169,6 +181,13 @@ impl Tail {
     ) -> Result<Option<String>, ConnectionError> {
         let end = self.newest("+", "-").await?;
         self.read_until(end.unwrap_or_default(), into).await?;
+        if end.is_none() && self.awaits_first_result() {
+            return Ok(Some(format!(
+                "the stream `{}` does not exist or is empty, and only `XINFO STREAM` shows whether it ever had a result: check \
+                 --results",
+                self.stream
+            )));
+        }
         let is_first_gone = match self.first.map(|first| first.to_string()) {
             Some(first) => self.newest(&first, &first).await?.is_none(),
             None => false,

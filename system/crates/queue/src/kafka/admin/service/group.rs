@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rdkafka::Offset;
 
+use super::input::Input;
 use super::members::{Members, is_repartition, repartitions};
 use super::other_topics::OtherTopics;
 use super::{
@@ -20,7 +21,8 @@ use crate::kafka::admin::{Admin, failed};
 use crate::kafka::native::TopicPartition;
 use crate::kafka::{KafkaConfig, blocking};
 use crate::service::{
-    self, Gap, Group, GroupState, Neighbours, OtherPartition, PartitionState, Relation, Sight, did_you_mean,
+    self, Destination, Gap, Group, GroupState, Neighbours, OtherPartition, PartitionState, Relation, Sight,
+    did_you_mean,
 };
 
 pub(super) struct ConsumerGroup(Arc<Mutex<Watch>>);
@@ -37,7 +39,7 @@ struct Watch {
     members: Members,
     members_asked: Instant,
     others: OtherTopics,
-    wanted: service::OtherTopics,
+    to: Destination,
     /// The topics that a member had, or in which the group moved. Kafka also keeps the offsets of a topic that it has left.
     read: BTreeSet<String>,
 }
@@ -53,11 +55,8 @@ fn is_wanted(topic: &str, admin: &Admin, group: &str, wanted: service::OtherTopi
 }
 
 impl ConsumerGroup {
-    pub(super) fn find(
-        config: KafkaConfig,
-        group: String,
-        wanted: service::OtherTopics,
-    ) -> Result<Self, QueueError> {
+    pub(super) fn find(config: KafkaConfig, group: String, to: Destination) -> Result<Self, QueueError> {
+        let wanted = to.other_topics;
         let admin = Admin::find(config, new_status())?;
         admin.await_partitions()?;
         let topic = &admin.config.topic;
@@ -106,7 +105,7 @@ impl ConsumerGroup {
             members,
             members_asked,
             others,
-            wanted,
+            to,
             read: BTreeSet::new(),
         };
         Ok(Self(Arc::new(Mutex::new(watch))))
@@ -131,6 +130,19 @@ impl Group for ConsumerGroup {
                 .map_err(|error| failed("asking for the topics", &error))
         };
         Box::pin(async move { blocking::run("group", find).await? })
+    }
+
+    fn hold_up(&mut self) -> BoxFuture<'_, Option<Gap>> {
+        let watch = Arc::clone(&self.0);
+        let ask = move || {
+            let watch = watch.lock();
+            let mut input = Input::open(&watch.admin.config, &watch.to)?;
+            input.look();
+            Ok(input.gap())
+        };
+        Box::pin(async move {
+            blocking::run("input", ask).await.flatten().unwrap_or_else(|error| Some(Gap::unseen(&error)))
+        })
     }
 
     fn id(&self) -> String {
@@ -186,7 +198,9 @@ impl Watch {
 
         let is_stage = |topic: &str| is_repartition(topic, &self.group);
         let hidden = match self.members {
-            Members::OfHiddenTopic if self.wanted == service::OtherTopics::All => Some("a topic".to_owned()),
+            Members::OfHiddenTopic if self.to.other_topics == service::OtherTopics::All => {
+                Some("a topic".to_owned())
+            }
             _ => self.others.hidden().next().map(|topic| format!("the topic `{topic}`")),
         };
         if let Some(hidden) = &hidden {
@@ -217,7 +231,7 @@ impl Watch {
             }
         }
         let known = members.assigned().iter().chain(committed.keys());
-        let known = known.filter(|(topic, _)| is_wanted(topic, admin, group, self.wanted));
+        let known = known.filter(|(topic, _)| is_wanted(topic, admin, group, self.to.other_topics));
         let mut all = others
             .look(admin, known, committed, *committed != self.committed)
             .map_err(|error| failed("asking for the group's other topics", &error))?;

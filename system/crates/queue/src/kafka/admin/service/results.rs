@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::topic_partition_list::TopicPartitionListElem;
@@ -18,13 +19,14 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 
+use super::input::Input;
 use super::{Offsets, ask_offsets, count_partitions, fetcher, new_status};
 use crate::QueueError;
 use crate::kafka::admin::{Admin, Probe, failed};
 use crate::kafka::token;
 use crate::kafka::{BACKEND, KafkaConfig, blocking, native, poller};
 use crate::message::Message;
-use crate::service::{Gap, Place, Results, Role};
+use crate::service::{Destination, Gap, Place, Results, Role};
 
 /// The reading thread notices within this time that nobody wants its results.
 const POLL: Duration = Duration::from_millis(100);
@@ -42,6 +44,7 @@ pub(super) struct Tail {
     places: Option<Vec<Place>>,
     finish: std::sync::mpsc::Sender<()>,
     has_open_transaction: Arc<AtomicBool>,
+    gap_of_input: Arc<Mutex<Option<Gap>>>,
 }
 
 struct Reader {
@@ -51,36 +54,42 @@ struct Reader {
     ends: OnceLock<Offsets>,
     /// Whether a transaction before one of those ends was open then.
     has_open_transaction: Arc<AtomicBool>,
+    /// As of the last look at the topic that we send to. That look comes before the ends are set.
+    gap_of_input: Arc<Mutex<Option<Gap>>>,
 }
 
 impl Tail {
-    pub(super) fn open(config: KafkaConfig, role: Role) -> Result<Self, QueueError> {
+    pub(super) fn open(config: KafkaConfig, from: &Destination) -> Result<Self, QueueError> {
         let admin = Admin::find(config, new_status())?;
         let topic = admin.config.topic.clone();
         let starts = admin.await_partitions()?;
         let client = read_from(&admin.config, &starts)
             .map_err(|error| failed(&format!("reading the topic `{topic}`"), &error))?;
         let starts = offsets_in(&starts);
+        let input = from.input.as_deref().map(|to| Input::open(&admin.config, to)).transpose()?;
         let has_open_transaction = Arc::default();
+        let gap_of_input = Arc::default();
         let reader = Arc::new(Reader {
             admin,
             client,
             ends: OnceLock::new(),
             has_open_transaction: Arc::clone(&has_open_transaction),
+            gap_of_input: Arc::clone(&gap_of_input),
         });
         let follower = Arc::clone(&reader);
         let (sender, results) = mpsc::channel(RESULTS_MAX);
         let (finish, finished) = std::sync::mpsc::channel();
         blocking::spawn("results", Box::new(move || reader.forward(&sender)))
             .map_err(crate::kafka::failed)?;
-        blocking::spawn("partitions", Box::new(move || follower.follow(starts, &finished)))
+        blocking::spawn("partitions", Box::new(move || follower.follow(starts, input, &finished)))
             .map_err(crate::kafka::failed)?;
         Ok(Self {
             topic,
             results,
-            places: (role == Role::Stage).then(Vec::new),
+            places: (from.role == Role::Stage).then(Vec::new),
             finish,
             has_open_transaction,
+            gap_of_input,
         })
     }
 
@@ -115,7 +124,7 @@ impl Results for Tail {
                 Ok::<_, QueueError>(())
             };
             let reason = match tokio::time::timeout(FINISH_WAIT, rest).await {
-                Ok(Ok(())) => return None,
+                Ok(Ok(())) => return self.gap_of_input.lock().take(),
                 Ok(Err(error)) => format!(": {error}"),
                 Err(_) if self.has_open_transaction.load(Relaxed) => {
                     ", since a producer's open transaction hides all that follows it".to_owned()
@@ -204,14 +213,23 @@ impl Reader {
         ends.iter().all(|(partition, end)| positions.get(partition) >= Some(end))
     }
 
-    /// Adds new partitions until `finish` is called, and then sets the ends. It repeats a request that fails.
-    fn follow(&self, mut starts: Offsets, finished: &std::sync::mpsc::Receiver<()>) {
+    /// Adds new partitions and looks at the input until `finish` is called, and then sets the ends. It repeats a request that fails.
+    fn follow(
+        &self,
+        mut starts: Offsets,
+        mut input: Option<Input>,
+        finished: &std::sync::mpsc::Receiver<()>,
+    ) {
         let mut is_finishing = false;
         loop {
             match finished.recv_timeout(PARTITIONS_INTERVAL) {
                 Ok(()) => is_finishing = true,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if let Some(input) = &mut input {
+                input.look();
+                *self.gap_of_input.lock() = input.gap();
             }
             if self.add_new_partitions(&mut starts).is_ok()
                 && is_finishing
