@@ -14,6 +14,7 @@ use queuebench_queue::{
 
 use super::lines::Lines;
 use super::{Sent, Service, UnderWay};
+use crate::clock;
 use crate::description::service::NAME;
 use crate::envelope::{Envelope, Received};
 use crate::profile::{MessageSet, Values};
@@ -40,6 +41,7 @@ impl Outcomes {
     fn settle(&self, token: Token, outcome: Outcome) {
         if let Some((sent, place)) = self.in_flight.lock().remove(&token.0) {
             self.under_way.settle(sent, outcome, place);
+            self.under_way.note_response(clock::now());
         }
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct UnderWay {
     /// The due times of the first and the last message; 0 before there is one.
     first_due: AtomicU64,
     last_due: AtomicU64,
-    /// When a message was last due, passed by the group, or given its result.
+    /// When a message was last due, taken by the broker, passed by the group, or given its result.
     last_change: AtomicU64,
     /// Until then, further results are likely for messages that have had one.
     further_results_until: AtomicU64,
@@ -101,6 +101,11 @@ impl UnderWay {
         {
             awaited.lock().remove(&self.ids.number(sent));
         }
+    }
+
+    /// A broker may take a message long after it was due, and the service's time for it begins only then.
+    pub(crate) fn note_response(&self, now: Nanos) {
+        self.last_change.fetch_max(now, Relaxed);
     }
 
     /// The numbers of all messages so far are below it.
@@ -204,7 +209,7 @@ impl UnderWay {
         unexplained_tail(missing.collect(), last.map_or(0, |last| last + 1))
     }
 
-    /// The time since a message was last due, passed by the group, or given its result.
+    /// The time since a message was last due, taken by the broker, passed by the group, or given its result.
     pub(crate) fn quiet_time(&self, now: Nanos) -> Duration {
         Duration::from_nanos(now.saturating_sub(self.last_change.load(Relaxed)))
     }
