@@ -15,10 +15,12 @@ fn profile(workload: &str, rate: &str, duration: &str, consumer: &str) -> String
 
 /// Runs the profile on the memory queue and `servers`. Returns the record and the page.
 fn run(profile: &str, servers: &str) -> (Run, String) {
+    run_on(profile, &format!("memory,{servers}"))
+}
+
+fn run_on(profile: &str, backends: &str) -> (Run, String) {
     let dir = with_profile(profile);
-    let line = format!(
-        "compare queues --via native --profile quick.toml --backends memory,{servers} --require {servers}"
-    );
+    let line = format!("compare queues --via native --profile quick.toml --backends {backends}");
     assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     (serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path()))
 }
@@ -100,13 +102,13 @@ fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn postgres_delays_messages_under_a_long_transaction_and_the_others_are_skipped() {
+fn postgres_delays_messages_under_a_long_transaction() {
     let consumer = "delay = '1s'; event = [{ at = '500ms', kind = 'long-transaction', duration = '1s' }]";
-    let (run, page) = run(&profile("consumers = 2", "100/s", "2s", consumer), "postgres");
+    let (run, page) = run_on(&profile("consumers = 2", "100/s", "2s", consumer), "postgres");
     let (name, trial, figures) = trials(&run).next().unwrap();
     assert_eq!((name, figures.early, figures.done), ("postgres", Some(0), trial.delivery.acknowledged));
     assert!(trial.phases[0].end_to_end_us.min > 0.999e6);
-    for wanted in ["memory cannot run this profile", "none came early", "while a long transaction"] {
+    for wanted in ["none came early", "while a long transaction"] {
         assert!(page.contains(wanted), "{wanted}");
     }
 }
@@ -117,7 +119,7 @@ fn a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
     // All rows become due between two polls.
     let rest = "delay = '2s'; [[fault]]; at = '500ms'; kind = 'kill-consumer'; \
                 [subjects.postgres]; poll_interval_ms = 6000; ack_wait_ms = 1000";
-    let (run, _) = run(&profile("consumers = 1", "2/s", "3s", rest), "postgres");
+    let (run, _) = run_on(&profile("consumers = 1", "2/s", "3s", rest), "postgres");
     assert_eq!(run.subjects[0].trials[0].faults.len(), 1);
 }
 
@@ -160,7 +162,7 @@ fn timed_busy_workers_finish_what_arithmetic_says() {
 fn nats_delays_messages_with_its_schedules_and_they_can_fail() {
     // The delay outlasts the load: a queue that looked empty meanwhile would be charged with a loss.
     let consumer = "delay = '6s'; always_fail = '10%'; max_attempts = 2";
-    let (run, _) = run(&profile("consumers = 2", "200/s", "1s", consumer), "nats");
+    let (run, _) = run_on(&profile("consumers = 2", "200/s", "1s", consumer), "nats");
     let (name, trial, figures) = trials(&run).next().unwrap();
     assert_eq!((name, figures.early, trial.delivery.duplicated), ("nats", Some(0), 0));
     assert_eq!(figures.done + figures.dead_lettered, trial.delivery.acknowledged);

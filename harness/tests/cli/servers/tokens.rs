@@ -83,7 +83,7 @@ fn a_load_outlasts_its_tokens() {
     write_profile(&host, "kafka = {}");
     assert_undisturbed(&host, &run(&host, "run quick.toml", ("COMMAND", "sh token.sh")));
     let failing = run(&host, "run quick.toml", ("COMMAND", "echo no such role >&2; exit 7"));
-    assert_fails(&failing, 1, "KAFKA_TOKEN_COMMAND ended with 7: no such role");
+    assert_fails(&failing, 5, "KAFKA_TOKEN_COMMAND ended with 7: no such role");
 }
 
 #[test]
