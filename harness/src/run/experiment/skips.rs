@@ -1,8 +1,8 @@
 //! A run does all that the user named, or is refused. Only a built-in list may skip one of its subjects (systems under
 //! test).
 
-use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::SubjectRequest;
+use queuebench_harness::subject::{Backend, SubjectRequest};
+use queuebench_queue::Durability;
 
 use super::draft::Draft;
 use super::faults;
@@ -42,7 +42,7 @@ pub(super) fn leave_out_or_refuse(
 ) -> Result<(), Usage> {
     for point in points {
         for subject in &point.subjects {
-            let obstacle = |names: &Names| obstacle(subject, &point.profile, servers, task, names);
+            let obstacle = |names: &Names| obstacle(subject, point, servers, task, names);
             let Some(reason) = obstacle(&FLAGS) else { continue };
             if named.contains(&subject.name) {
                 return Err(Usage::naming(|names| {
@@ -59,13 +59,32 @@ pub(super) fn leave_out_or_refuse(
 /// What the subject cannot do.
 fn obstacle(
     subject: &SubjectRequest,
-    profile: &Profile,
+    point: &Point,
     servers: &ServerOptions,
     task: &Task,
     names: &Names,
 ) -> Option<String> {
+    let profile = &point.profile;
     if let Some(reason) = subject.obstacle(profile) {
         return Some(reason);
+    }
+    if subject.backend == Backend::Memory
+        && subject.durability.is_some_and(|class| class != Durability::Volatile)
+    {
+        return Some("keeps its messages in memory, so it has no durability but `volatile`".to_owned());
+    }
+    // Beside a store, a queue gets the same phases as messages.
+    let has_only_queues = point.subjects.iter().all(|other| other.backend.traits().has_queue_clients);
+    if has_only_queues && profile.phases.iter().any(|phase| phase.operation.is_some()) {
+        return Some("is a queue, and a phase has the `operation` of a store".to_owned());
+    }
+    // Alone, one process sends the same load. Beside others, it would have fewer clients than they.
+    let others_have_shards = point.subjects.iter().any(|other| !other.backend.takes_one_shard());
+    if profile.shards > 1 && subject.backend.takes_one_shard() && others_have_shards {
+        return Some(format!(
+            "can be loaded from one process only, and the others get {} shards",
+            profile.shards
+        ));
     }
     if let Some(replicas @ 2..) = servers.replicas
         && !can_have_replicas(subject)

@@ -197,6 +197,8 @@ fn a_named_subject_gets_all_that_is_asked_and_a_built_in_list_skips_the_others()
         ("nats,redis --at redis=127.0.0.1:1 --faults kill-leader", "redis: cannot get the fault"),
         ("nats,memory --faults kill-leader", "memory: cannot get the fault"),
         ("nats,memory --replicas 3", "memory: cannot have the 3 replicas of --replicas"),
+        ("nats,memory --durability power-loss", "no durability but `volatile`"),
+        ("nats,memory --shards 2", "memory: can be loaded from one process only"),
         ("nats --faults kill-follower --sweep replicas=1,3", "nats has too few servers"),
     ];
     for (flags, words) in cases {

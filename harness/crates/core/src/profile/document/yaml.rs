@@ -27,7 +27,7 @@ pub(super) const YAML: Format = Format { name: "YAML", wants: "wants keys like `
 pub(super) const JSON: Format =
     Format { name: "JSON", wants: r#"wants an object like { "vus": 1, "duration": "5s" }"# };
 
-/// Parses the first YAML document in `text`, and returns its top-level entries. `origin` names the text in errors.
+/// Parses the YAML document in `text`, and returns its top-level entries. `origin` names the text in errors.
 pub(super) fn parse(text: &str, origin: &str, format: &Format) -> Result<Entries, ProfileError> {
     if text.len() > BYTES_MAX {
         let message = format!("has more than {} MiB, which is too much for a load", BYTES_MAX >> 20);
@@ -41,7 +41,7 @@ pub(super) fn parse(text: &str, origin: &str, format: &Format) -> Result<Entries
     }
 }
 
-/// Loads the first YAML document, or returns `None` if the text has none. saphyr's loader does not limit nesting, so
+/// Loads the YAML document, or returns `None` if the text has none. saphyr's loader does not limit nesting, so
 /// this function passes the parser's events to it one by one and counts the depth.
 fn load<'t>(text: &'t str, origin: &str, format: &Format) -> Result<Option<MarkedYaml<'t>>, ProfileError> {
     let mut loader = YamlLoader::<MarkedYaml<'t>>::default();
@@ -50,9 +50,16 @@ fn load<'t>(text: &'t str, origin: &str, format: &Format) -> Result<Option<Marke
     loader.alias_limit(ALIASED_VALUES_MAX);
     loader.alias_depth_limit(DEPTH_MAX + 1);
     let mut depth = 0;
+    let mut has_document = false;
     for next in Parser::new_from_str(text) {
         let (mut event, span) = next.map_err(|error| invalid(&error, text, origin, format))?;
         match &mut event {
+            // An empty document after a closing `---` has nothing that a run would leave out.
+            Event::MappingStart(..) | Event::SequenceStart(..) if has_document => {
+                let message = "begins a second document; want one load in each file";
+                return Err(ProfileError::at(origin, span.start.line(), message));
+            }
+            _ if has_document => continue,
             Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
             Event::MappingEnd | Event::SequenceEnd => depth -= 1,
             // The loader refuses any key that is repeated, even one without a value. Tags mean nothing to a load, so each
@@ -67,13 +74,10 @@ fn load<'t>(text: &'t str, origin: &str, format: &Format) -> Result<Option<Marke
             let message = format!("is nested too deeply for a load; want at most {DEPTH_MAX} levels");
             return Err(ProfileError::at(origin, span.start.line(), message));
         }
-        let is_last = event == Event::DocumentEnd;
+        has_document = event == Event::DocumentEnd;
         loader.on_event(event, span);
         if let Some(error) = loader.error() {
             return Err(invalid(error, text, origin, format));
-        }
-        if is_last {
-            break;
         }
     }
     Ok(loader.into_documents().pop())
