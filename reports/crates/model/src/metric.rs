@@ -82,7 +82,7 @@ metrics! {
     /// The sum of the outages of the worst topic or partition, in the phase in which their fault began. Without a fault, a
     /// gate on it judges the outages that others caused.
     Unavailable: "unavailable_us", "time unavailable";
-    /// Time from a fault until new messages were served as before. If only clients were killed, the longest end-to-end
+    /// Time from a fault until new messages were served as before. For a killed client, the longest end-to-end
     /// latency.
     Recovery: "recovery_us", "time to recover";
     /// The server's CPU time per acknowledged message, within the phase.
@@ -217,18 +217,23 @@ impl Metric {
             Self::Lag => largest_lag(trial, phase).map(|messages| messages as f64),
             Self::FaultP95 => trial.slowed_latencies(phase).map(|latency| latency.p95_us).reduce(f64::max),
             Self::Recovery if trial.lacks_messages() => None,
-            Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
-                let began = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
-                let times_s = began.filter_map(|fault| recovery_after_client_fault(trial, fault));
-                times_s.reduce(f64::max).map(|seconds| seconds * 1e6)
-            }
-            Self::Recovery => {
-                let found = after_faults(trial, phase)?;
-                let times = found.iter().map(|after| after.recovery_s()).collect::<Option<Vec<f64>>>()?;
-                times.into_iter().reduce(f64::max).map(|seconds| seconds * 1e6)
-            }
+            Self::Recovery => longest_recovery_s(trial, phase).map(|seconds| seconds * 1e6),
         }
     }
+}
+
+/// Of the faults that began in a phase; `None` if there is none, or if the subject did not recover from one.
+fn longest_recovery_s(trial: &Trial, phase: &Phase) -> Option<f64> {
+    let mut times_s = Vec::new();
+    for fault in trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase)) {
+        let time_s = if fault.hit_client() {
+            recovery_after_client_fault(trial, fault)?
+        } else {
+            recovery_after(trial, fault)?.recovery_s()?
+        };
+        times_s.push(time_s);
+    }
+    times_s.into_iter().reduce(f64::max)
 }
 
 /// A broker tells the lag of a whole trial. That counts for the phase with the largest backlog.
