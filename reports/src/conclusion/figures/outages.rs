@@ -7,6 +7,10 @@ use crate::conclusion::{parts, statistics::fault_cost::LASTING_S};
 
 /// The number of messages that were due is an estimate, so a few may seem to be served during an outage.
 const SERVED_SHARE_MAX: f64 = 0.1;
+/// Fewer waiting messages may all be slow by themselves.
+const WAITING_MIN: u64 = 10;
+/// A silence must exceed a service's own steps by this factor.
+const STEP_FACTOR: f64 = 2.0;
 
 impl Observed<'_> {
     /// No limit can name a phase that is not measured, so its outages count for the measured one after it.
@@ -36,12 +40,46 @@ impl Observed<'_> {
                 "messages waited or failed for that long while none was completed, which may hide outages; look at the chart over time, or raise the limit",
             );
         }
+        let after_load_s = self.silence_after_load_s();
+        if after_load_s >= LASTING_S {
+            reading.widen(
+                reading.range[1] + after_load_s * 1e6,
+                "after the load, messages waited for that long while none was completed; make the load longer, or raise the limit",
+            );
+        }
         if self.outages().any(|outage| outage.is_lower_bound)
             || matches!(trial.doubt, Some(Doubt::Unreadable(_)))
         {
             reading.widen(f64::INFINITY, "the trial did not see the end of an outage; make the load longer");
         }
         reading
+    }
+
+    /// For how long a service finished none of its backlog after the load, and then went on. The search for outages ends with
+    /// the load. A service that has paused as long before only works in steps.
+    fn silence_after_load_s(&self) -> f64 {
+        let Self { trial, phase, .. } = *self;
+        if trial.service.is_none() || trial.phases.iter().any(|later| later.start_s > phase.start_s) {
+            return 0.0;
+        }
+        let load_end_s =
+            phase.timeline.as_ref().map_or(phase.end_s, |timeline| phase.start_s + timeline.length_s());
+        let mut step_s = 0.0_f64;
+        let mut total_s = 0.0;
+        for step in trial.series.windows.split_inclusive(|window| window.received > 0) {
+            let [silent @ .., last] = step else { continue };
+            let silent_s = silent.len() as f64 * trial.series.window_s;
+            let Some(first) = silent.first().filter(|_| last.received > 0) else { continue };
+            if first.start_s < load_end_s {
+                step_s = step_s.max(silent_s);
+            } else if first.backlog >= Some(WAITING_MIN)
+                && silent_s >= LASTING_S
+                && silent_s > STEP_FACTOR * step_s
+            {
+                total_s += silent_s;
+            }
+        }
+        total_s
     }
 
     /// For how long nearly every message went missing. A limit may allow their number, but not that they come in a row.

@@ -10,6 +10,7 @@ use super::{
     BRIEF_S, Bin, CALM_S, Effect, Episode, LASTING_S, Load, Period, Usual, bins, joined, length, load_around,
     seconds,
 };
+use crate::text::bounds;
 
 /// The subject must have served at so many different moments before a gap. The slow start of our own clients is no outage,
 /// and neither is the wait for a second commit. A service runs before the load does, so its results may also follow the gap.
@@ -24,6 +25,9 @@ const COMPARABLE_SHARE: f64 = 1.0 / 3.0;
 const SAMPLES: usize = 32;
 /// A subject that has only become slower takes as long as the gap for each later message, within this share.
 const SAME_DELAY_SHARE: f64 = 0.1;
+/// Delays drift if the last third of them and the first lie apart by this share of the gap. Fewer may do so by chance.
+const DRIFT_SHARE: f64 = 0.02;
+const DRIFTING_MIN: usize = 9;
 /// A silence below the delay threshold counts only if so many requests became due in it. Fewer may all be slow by chance.
 const SILENT_REQUESTS_MIN: u64 = 50;
 /// In an outage the lag takes up all that becomes due. The broker is asked only now and then, so it may show this share.
@@ -126,7 +130,7 @@ impl OwnPauses {
 struct SetAside {
     /// They look like its way of working.
     steps: Vec<Period>,
-    /// A slow start, and steps that began as outages.
+    /// A slow start, steps that began as outages, and a service that has become slower at once.
     doubtful: Vec<Period>,
 }
 
@@ -170,6 +174,13 @@ fn keep_unexplained_gaps(
                 continue;
             };
             let earlier = load.due_within([0.0, seen[0] - SERVINGS_APART_S]);
+            if history.has_only_slowed(seen) {
+                // A service that stood still, and has no room to catch up, looks just the same from outside.
+                if trial.service.is_some() && history.has_served(earlier, seen[0]) {
+                    set_aside.doubtful.push(seen);
+                }
+                continue;
+            }
             let is_step = history.works_in_steps(earlier, seen) || history.goes_on_in_steps(earlier, seen);
             let may_serve_later = side == Side::Delivering && trial.has_results();
             let has_served = history.has_served(earlier, seen[0])
@@ -210,10 +221,7 @@ impl History<'_> {
     fn explains(&self, gap: Period) -> bool {
         // One late message is no outage.
         let is_sparse = length(&gap) < 2.0 * self.sparseness * self.load.spacing_s(&episode(gap));
-        is_sparse
-            || self.waits_for_its_turn(gap)
-            || self.has_only_slowed(gap)
-            || self.has_worked_out_of_order(gap)
+        is_sparse || self.waits_for_its_turn(gap) || self.has_worked_out_of_order(gap)
     }
 
     /// A group's position stands still behind one slow message. Its lag then shows that it finished the later ones.
@@ -284,9 +292,21 @@ impl History<'_> {
         let spans_time =
             later.last().is_some_and(|last| last.last_s - gap[0] > 3.0 * SAME_DELAY_SHARE * length(&gap));
         spans_time
+            && !drifts(&delays_s, DRIFT_SHARE * length(&gap))
             && *first_s >= length(&gap) - BRIEF_S / 2.0
             && delays_s.iter().all(|delay_s| (delay_s - first_s).abs() <= SAME_DELAY_SHARE * length(&gap))
     }
+}
+
+/// Whether delays fall or rise steadily, as those in a backlog do, however little room there is to work it off.
+fn drifts(delays_s: &[f64], least_s: f64) -> bool {
+    if delays_s.len() < DRIFTING_MIN {
+        return false;
+    }
+    let third = delays_s.len() / 3;
+    let (first_low_s, first_high_s) = bounds(delays_s[..third].iter().copied());
+    let (last_low_s, last_high_s) = bounds(delays_s[delays_s.len() - third..].iter().copied());
+    first_low_s - last_high_s > least_s || last_low_s - first_high_s > least_s
 }
 
 fn episode([start_s, end_s]: Period) -> Episode {

@@ -3,7 +3,7 @@
 use queuebench_reports::{conclusion::summarize, gate};
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::case::{Case, Health, Results};
+use super::case::{Case, Health, Message, Results};
 use crate::trial::simulation::outages::Checked;
 
 /// Every other service has a deployment of 1 to 8 s.
@@ -32,6 +32,19 @@ pub(in crate::trial::simulation) fn check(seed: u64) -> Checked {
 
 /// The line of `unavailable < 10s` for 40 s of a sound service that finishes nothing in these periods.
 fn line_of_gate(stalls_s: &[[f64; 2]]) -> String {
+    line_after(|messages| {
+        for message in messages {
+            if let Some([_, end_s]) =
+                stalls_s.iter().find(|[start_s, end_s]| (start_s..end_s).contains(&&message.done))
+            {
+                message.done = *end_s;
+            }
+        }
+    })
+}
+
+/// The same after any change to when its messages are done.
+fn line_after(change: impl FnOnce(&mut [Message])) -> String {
     let mut case = Case::draw(0);
     case.rate_per_s = 20;
     case.length_s = 40;
@@ -40,13 +53,7 @@ fn line_of_gate(stalls_s: &[[f64; 2]]) -> String {
     case.broker = None;
     case.results = Some(Results::One);
     let mut messages = case.play();
-    for message in &mut messages {
-        if let Some([_, end_s]) =
-            stalls_s.iter().find(|[start_s, end_s]| (start_s..end_s).contains(&&message.done))
-        {
-            message.done = *end_s;
-        }
-    }
+    change(&mut messages);
     let mut run = super::run(&case, &messages);
     summarize(&mut run);
     let gate: gate::Gate = "unavailable < 10s".parse().unwrap();
@@ -74,5 +81,27 @@ fn short_stalls_add_up_against_a_limit_however_much_of_the_load_they_cover() {
     ] {
         let line = line_of_gate(&stalls_s);
         assert!(line.starts_with(start), "{stalls_s:?}: {line}");
+    }
+}
+
+#[test]
+fn a_standstill_passes_no_limit_however_slowly_the_service_catches_up() {
+    // One worker, with a message due every 50 ms, stands still for 12 s in all at some of them.
+    for (work_s, at, start) in [
+        (0.046, &[100][..], "✗ unavailable < 10s:"),
+        (0.054, &[100], "✗ unavailable < 10s:"),
+        (0.05, &[100], "✗ unavailable < 10s is inconclusive"),
+        // It reaches these only after the load.
+        (0.06, &[700, 750], "✗ unavailable < 10s is inconclusive"),
+    ] {
+        let line = line_after(|messages| {
+            let mut free_s = 0.0_f64;
+            for (number, message) in messages.iter_mut().enumerate() {
+                free_s = free_s.max(message.due)
+                    + if at.contains(&number) { 12.0 / at.len() as f64 } else { work_s };
+                message.done = free_s;
+            }
+        });
+        assert!(line.starts_with(start), "{work_s} s of work: {line}");
     }
 }
