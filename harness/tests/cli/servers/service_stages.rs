@@ -118,6 +118,31 @@ fn a_service_is_followed_through_each_retry_and_into_its_dead_letters() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn results_hide_neither_a_stage_nor_a_mistyped_stream_of_dead_letters() {
+    let host = Host::start("redis", ProcessCrash, "");
+    host.tell("XGROUP CREATE carts-retry shop $ MKSTREAM");
+    let address = host.server.address().to_owned();
+    let _service = host.serve_with(Duration::ZERO, move |_, body| {
+        exchange(
+            &address,
+            &format!("XADD carts-retry * payload '{body}'\r\nXADD carts-dlt * payload '{body}'\r\nQUIT\r\n"),
+        );
+        vec![body]
+    });
+    let load =
+        "--to carts --group shop --results bills --match body.cart --rate 10/s --duration 100ms --timeout 1s";
+    for (flags, cause) in [
+        ("--then carts-retry --drain-deadline 2s", "all results came, but its group had not passed 1 of 1"),
+        ("--dead-letters carts-dtl", "there is no `carts-dtl`, and `carts-dlt` grew"),
+    ] {
+        let run = host.load_service(&format!("{load} {flags}"));
+        assert_exit(&run, 1);
+        assert!(words(&text(&run.stdout)).join(" ").contains(cause), "{}", text(&run.stdout));
+    }
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn dead_letters_are_read_until_the_timeout_and_a_gap_there_is_no_pass() {
     let host = Host::start("redis", ProcessCrash, "");
     let address = host.server.address().to_owned();

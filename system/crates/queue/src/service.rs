@@ -307,6 +307,11 @@ pub trait Results: Send {
     fn unread(&self) -> u64 {
         0
     }
+
+    /// After `finish`, whether there is no such place. Some appear only with their first message.
+    fn is_absent(&self) -> bool {
+        false
+    }
 }
 
 /// Whether a subject or a routing key fits a pattern. `*` stands for one word, `>` for one or more, and `#` for any number.

@@ -39,6 +39,9 @@ pub(crate) struct Seen {
     earliest: Vec<Histogram<u64>>,
     hides_work: bool,
     gaps: Vec<Gap>,
+    /// Whether the named place of dead letters never came to exist, and an unnamed one that grew.
+    lacks_dead_letter_place: bool,
+    other_dead_letter_place: Option<String>,
     /// Results with their values. They go to the runner's terminal, and never into the trial.
     pub(super) samples: Vec<Event>,
     done: u64,

@@ -140,5 +140,6 @@ pub(super) async fn read_dead_letters(
     if let Some(cause) = doubt {
         records.seen.gaps.push(Gap { cause, explains_missing: false });
     }
+    records.seen.lacks_dead_letter_place = source.is_absent();
     records.seen.figures.dead_letters = Some(figures);
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use queuebench_model::{Doubt, Fact, Latency, Trial, Watched};
+use queuebench_queue::service::Gap;
 
 use super::Seen;
 use crate::client::service::UnderWay;
@@ -29,6 +30,14 @@ impl Seen {
                 earliest_us: Latency::from_nanoseconds(earliest),
                 hides_work: self.hides_work,
             });
+        }
+        if self.lacks_dead_letter_place
+            && let (Some(named), Some(other)) = (config.dead_letters(), &self.other_dead_letter_place)
+        {
+            let cause = format!(
+                "there is no `{named}`, and `{other}` grew during the load; check --dead-letters, or create `{named}`"
+            );
+            self.gaps.push(Gap { cause, explains_missing: false });
         }
         // A result proves its message done, whatever else the broker did.
         let has_all_results = config.results.is_some() && trial.delivery.lost + trial.not_received == 0;

@@ -24,6 +24,8 @@ pub(super) struct Tail {
     control: Control,
     stream: String,
     role: Role,
+    /// Whether the stream did not exist at the end.
+    is_absent: bool,
     field: Bytes,
     block_ms: String,
     /// The stream when we began; `None` if the user may not ask.
@@ -49,6 +51,7 @@ impl Tail {
             control,
             stream: from.name.clone(),
             role: from.role,
+            is_absent: false,
             field: super::field_of(from),
             block_ms: block_ms.to_string(),
             start,
@@ -154,8 +157,9 @@ impl Tail {
             return self.reconcile_without_counts(into).await;
         };
         self.read_until(end.last, into).await?;
+        self.is_absent = end == Extent::default();
         let stream = &self.stream;
-        if end == Extent::default() && self.awaits_first_result() {
+        if self.is_absent && self.awaits_first_result() {
             return Ok(Some(format!(
                 "there is no stream `{stream}`, not even after the load: check --results"
             )));
@@ -204,6 +208,10 @@ impl Tail {
 }
 
 impl Results for Tail {
+    fn is_absent(&self) -> bool {
+        self.is_absent
+    }
+
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             let before = into.len();

@@ -16,7 +16,7 @@ const READING_NS: Nanos = 500_000_000;
 
 #[derive(Default)]
 pub(crate) struct Way {
-    /// The way then shows only whether a result may still come.
+    /// The way then adds to no latency, and shows only whether a message is still in a stage.
     pub(super) has_results: bool,
     delay_ns: Nanos,
     /// Those that do not count yet.
@@ -41,7 +41,9 @@ struct Delayed {
 impl Way {
     /// `sights` has the group of each named stage. `is_read` says whether we read a stage or the dead letters.
     pub(crate) fn new(has_results: bool, sights: &[Sight], is_read: bool) -> Self {
-        let delay_ns = if is_read && !has_results { READING_NS } else { 0 };
+        // Results settle what the dead letters would. A stage may still hold a message that has its result.
+        let waits_for_readers = is_read && (!has_results || !sights.is_empty());
+        let delay_ns = if waits_for_readers { READING_NS } else { 0 };
         let counted_stages = (0..sights.len()).filter(|stage| sights[*stage] == Sight::Deliveries).collect();
         Self { has_results, delay_ns, counted_stages, visits: Visits::new(sights), ..Self::default() }
     }
