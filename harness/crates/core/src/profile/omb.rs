@@ -67,6 +67,7 @@ fn profile(table: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     if let Some(period) = table.number("sampleRateMillis")? {
         profile.window = Span(Duration::from_millis(period.into()));
     }
+    profile.differences.extend(payload::difference(table, profile.workload.payload.as_ref())?);
     phases::add(table, &mut profile)?;
     match validate::first_problem(&profile) {
         Some(problem) => Err(table.about(key_of(&problem), &problem.message)),

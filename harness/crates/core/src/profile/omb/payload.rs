@@ -3,7 +3,6 @@
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
-use crate::envelope;
 use crate::profile::document::Mapping;
 use crate::profile::{Payload, ProfileError};
 use crate::units::Size;
@@ -21,16 +20,6 @@ pub(super) fn read(table: &Mapping<'_>, workload: &str) -> Result<Payload, Profi
     let size = u64::from(table.number("messageSize")?.unwrap_or(0));
     if table.flag("useRandomizedPayloads")? {
         let random_ratio = table.share("randomBytesRatio")?.unwrap_or(0.0);
-        let least = POOL_BYTES_MIN.div_ceil(size.max(1));
-        // Without random bytes, all bodies are alike in any pool.
-        let is_pool_small =
-            table.number("randomizedPayloadPoolSize")?.is_some_and(|bodies| u64::from(bodies) < least);
-        if is_pool_small && random_ratio > 0.0 && size >= envelope::LEN as u64 {
-            let message = format!(
-                "lets a compressor find whole messages again, which ours never does; raise it to {least}"
-            );
-            return Err(table.about("randomizedPayloadPoolSize", &message));
-        }
         return Ok(Payload::Random { size: Size(size), random_ratio });
     }
     let Some(file) = table.text("payloadFile")? else {
@@ -53,6 +42,23 @@ pub(super) fn read(table: &Mapping<'_>, workload: &str) -> Result<Payload, Profi
     }
     // The stamp takes the place of the file's last bytes.
     Ok(Payload::File { path, size: Some(Size(size)) })
+}
+
+/// Says that a small pool runs as a larger one. That changes nothing unless the messages are compressed.
+pub(super) fn difference(
+    table: &Mapping<'_>,
+    payload: Option<&Payload>,
+) -> Result<Option<String>, ProfileError> {
+    let (Some(Payload::Random { size, random_ratio }), Some(bodies)) =
+        (payload, table.number("randomizedPayloadPoolSize")?)
+    else {
+        return Ok(None);
+    };
+    // Without random bytes, all bodies are alike in any pool.
+    if *random_ratio == 0.0 || u64::from(bodies) * size.0 >= POOL_BYTES_MIN {
+        return Ok(None);
+    }
+    Ok(Some("`randomizedPayloadPoolSize` runs as a larger pool, whose messages compress less".to_owned()))
 }
 
 fn refuse(table: &Mapping<'_>, message: &str) -> Result<Payload, ProfileError> {

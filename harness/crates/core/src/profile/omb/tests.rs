@@ -42,11 +42,16 @@ fn a_workload_becomes_an_equivalent_profile() {
 }
 
 #[test]
+fn a_small_pool_of_payloads_runs_as_a_larger_one_and_the_report_says_so() {
+    let Import { profile, .. } = imported(&ORDERS.replace("PoolSize: 256", "PoolSize: 2"));
+    assert!(matches!(&profile.differences[..], [only] if only.contains("runs as a larger pool")));
+}
+
+#[test]
 fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
     for (from, to, wants) in [
         ("producerRate", "producerate", ", line 20: `producerate` is unknown (did you mean `producerRate`?)"),
         ("producerRate", "---\nproducerRate", ", line 21: begins a second document"),
-        ("PoolSize: 256", "PoolSize: 2", ", line 14: `randomizedPayloadPoolSize` lets a compressor"),
         ("topics: 2\n", "existingTopicList: [a, b, c]\n", ", line 7: `existingTopicList` cannot be kept"),
         ("topics: 2\n", "topics: 1000000\n", ", line 7: `topics` is 1000000; lower it to 5000"),
         ("sPerTopic: 3", "sPerTopic: 6000", ", line 17: `producersPerTopic` is 6000; lower it to 5000"),
