@@ -39,6 +39,8 @@ _SETTINGS: dict[str, dict[str, list[object]]] = {
     "rabbitmq": {"client": ["stock"], "kind": ["classic", "stream"]},
     "kafka": {"linger_ms": [0, 20], "acks": [1], "compression": ["lz4", "gzip"]},
 }
+# A run refuses these for a stock client, on which they have no effect.
+_ONLY_TUNED = ("confirm_acks", "connections", "batch_messages")
 
 
 def backend(dice: Dice, among: Collection[str] = tuple(WEIGHTS)) -> str:
@@ -55,6 +57,8 @@ def settings(dice: Dice, name: str) -> Table:
             {"properties": {"group.protocol": "consumer"}},
         ]
         table |= dice.pick(*groups)
+    if table.get("client") == "stock":
+        return {key: value for key, value in table.items() if key not in _ONLY_TUNED}
     return table
 
 

@@ -2,7 +2,7 @@
 
 use queuebench_reports::record::{Durability, Run};
 
-use super::{assert_exit, page, queuebench, record, with_profile, words};
+use super::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
 /// Runs a light load, and returns the record and the page.
 fn run(seconds: u32, rest: &str) -> (Run, String) {
@@ -54,14 +54,27 @@ fn long_check_a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
 }
 
 #[test]
+fn a_share_group_that_gives_up_before_the_last_attempt_is_refused() {
+    let dir = with_profile(
+        "name = 'quick'\nworkload.payload = '128B'\nconsumer = { fail = '30%', max_attempts = 3 }
+        phase = [{ name = 'load', model = 'open', rate = '60/s', duration = '1s' }]
+        subjects.memory = {}
+        subjects.kafka = { group_type = 'share', group_settings = { 'share.delivery.count.limit' = '2' } }",
+    );
+    assert_fails(&queuebench(dir.path(), &words("run quick.toml --dry-run")), 2, "above its delivery limit");
+}
+
+#[test]
 #[ignore = "needs Kafka"]
 fn long_check_a_share_group_has_more_workers_than_partitions_and_retries_by_release() {
-    let (run, page) = run(2, "workload = { payload = '128B', consumers = 4, partitions = 1 }
+    let (run, page) = run(
+        2,
+        "workload = { payload = '128B', consumers = 4, partitions = 1 }
         consumer = { work = '100ms', prefetch = 2, fail = '30%', max_attempts = 3, backoff = '20ms' }
         [subjects]
         memory = {}
-        kafka = { group_type = 'share' }
-        strict = { backend = 'kafka', group_type = 'share', group_settings = { 'share.delivery.count.limit' = '2' } }");
+        kafka = { group_type = 'share' }",
+    );
     let [memory, kafka] = ["memory", "kafka"].map(|name| {
         let subject = run.subjects.iter().find(|subject| subject.name == name);
         let subject = subject.unwrap_or_else(|| panic!("{name} did not run: {:?}", run.skipped));
@@ -71,7 +84,7 @@ fn long_check_a_share_group_has_more_workers_than_partitions_and_retries_by_rele
     let [expected, counted] =
         [memory, kafka].map(|it| [it.deliveries, it.done, it.retries, it.dead_lettered]);
     assert_eq!(counted, expected);
-    for wanted in ["share groups (preview client)", "each by a release", "strict cannot run this profile"] {
+    for wanted in ["share groups (preview client)", "each by a release"] {
         assert!(page.contains(wanted), "{wanted}");
     }
     assert!(!page.contains("had no partition"));

@@ -1,7 +1,7 @@
 //! The right answer to a case. It follows from the truth and from where the mishap struck, and uses none of the judge's
 //! code.
 
-use queuebench_model::{Delivery, Stage, Verdict};
+use queuebench_model::{Delivery, Stage, TRIALS_MIN, Verdict};
 use queuebench_reports::answer::answer;
 use queuebench_reports::conclusion::SubjectConclusion;
 
@@ -177,11 +177,16 @@ impl Expected<'_> {
         let rounds = || self.tried.iter().filter(|tried| tried.stage == Stage::Rounds);
         let crashed = rounds().filter(|tried| tried.had(Harm::Crash)).count();
         let has_most_results = self.sum(|_| 1) > 0 && (crashed == 0 || 2 * crashed < rounds().count());
-        // A search that misses its objective at once has too few trials for a gate against a baseline.
-        let mut probes = self.tried.iter().filter(|tried| tried.stage == Stage::Probes);
-        let first_per_s = probes.next().and_then(|tried| tried.rate_per_s);
-        let has_few_trials =
-            self.case.mode == Mode::Capacity && probes.all(|tried| tried.rate_per_s <= first_per_s);
+        // A search that confirms no rate has too few trials for a gate against a baseline. So have three rounds of which
+        // one crashed.
+        let probes =
+            || self.tried.iter().filter(|tried| tried.stage == Stage::Probes && !tried.had(Harm::Neighbour));
+        let is_confirmed =
+            |one: &Tried| probes().filter(|other| other.rate_per_s == one.rate_per_s).count() >= TRIALS_MIN;
+        let has_few_trials = match self.case.mode {
+            Mode::Capacity => !probes().any(|one| is_confirmed(one)),
+            _ => rounds().count() - crashed < TRIALS_MIN,
+        };
         self.case.gate.is_none_or(|gate| match gate {
             Gate::NoneLost => self.sum(|it| it.delivery.lost) == 0 && !self.is_unverified(),
             Gate::NoneDuplicated => self.sum(|it| it.delivery.duplicated) == 0 && !self.is_unverified(),

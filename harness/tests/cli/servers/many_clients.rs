@@ -46,8 +46,8 @@ fn long_check_nats_counts_our_streams_and_connections() {
     let host = Host::start("nats", ProcessCrash, "");
     let url = host.server.monitoring_url().expect("our own server has one");
     let number = |path, key: &str| get(url.trim_start_matches("http://"), path)[key].as_u64().unwrap();
-    // Each stream has one more connection, to manage it.
-    agrees(&host, [TOPICS, 6 * TOPICS], || [number("/jsz", "streams"), number("/varz", "connections")]);
+    // Each stream has one more connection, to manage it. The last one watches the server's limits.
+    agrees(&host, [TOPICS, 6 * TOPICS + 1], || [number("/jsz", "streams"), number("/varz", "connections")]);
 }
 
 #[test]
