@@ -72,9 +72,9 @@ impl Passing {
         self.partitions.values().chain([&self.unplaced])
     }
 
-    /// With results, the further stages have no say in what is passed.
+    /// With results, a further stage holds only the messages that we have seen in it.
     pub(super) fn len(&self) -> u64 {
-        let in_stages = if self.way.has_results { 0 } else { self.way.len() };
+        let in_stages = if self.way.has_results { self.way.traced_len() } else { self.way.len() };
         self.all_partitions().map(Partition::len).sum::<u64>() + in_stages
     }
 

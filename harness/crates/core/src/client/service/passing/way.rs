@@ -49,8 +49,13 @@ impl Way {
     }
 
     pub(super) fn len(&self) -> u64 {
+        self.traced_len() + self.counted.len() as u64 + self.stages.len()
+    }
+
+    /// The messages that wait behind a record of their own in a stage, or whose record our readers may yet see.
+    pub(super) fn traced_len(&self) -> u64 {
         let delayed: usize = self.polls.iter().map(|poll| poll.passed.len()).sum();
-        (delayed + self.counted.len()) as u64 + self.stages.len() + self.visits.len()
+        delayed as u64 + self.visits.len()
     }
 
     /// Whether one of our messages may be in a stage.
