@@ -21,6 +21,7 @@ mod name;
 mod pacing;
 mod profile;
 mod promise;
+mod quantiles;
 mod tuning;
 mod warning;
 mod warning_code;

@@ -16,7 +16,6 @@ use jiff::Timestamp;
 use crate::{
     histograms::{Histograms, HlogError},
     record::{FORMAT, Run},
-    run::Profile,
 };
 
 /// Name of the record in the folder.
@@ -287,25 +286,6 @@ impl RunFolder {
         self.partial = false;
         point_latest(&root, &self.id)?;
         Ok(self)
-    }
-
-    /// Reads the record, with the percentiles at these `quantiles` as far as the folder's histograms give them.
-    ///
-    /// # Errors
-    /// When the record or the histograms cannot be read.
-    pub fn record_with_quantiles(&self, quantiles: &[f64]) -> Result<Run, FolderError> {
-        let mut record = self.record()?;
-        if quantiles.is_empty() {
-            return Ok(record);
-        }
-        let histograms = self.histograms()?;
-        let groups = Profile::from(record.profile.clone()).consumer_groups;
-        for subject in &mut record.subjects {
-            for trial in &mut subject.trials {
-                trial.edit(|trial| trial.take_ranks(&subject.name, &histograms, groups, quantiles));
-            }
-        }
-        Ok(record)
     }
 
     /// Reads `histograms.hlog`; empty when the run was killed before it was written.
