@@ -1,6 +1,7 @@
 """Reads the JUnit of a stored run with junitparser, which is written for the files of Jenkins and other CI servers."""
 
 import argparse
+import copy
 import json
 import shutil
 import subprocess
@@ -12,7 +13,7 @@ from junitparser import JUnitXml
 NAME = "a<b & \"c\" ]]> 'µ' \x1b[2J \uffff"
 # XML 1.0 has no way to write the last two.
 NAME_IN_XML = NAME.replace("\x1b", "\ufffd").replace("\uffff", "\ufffd")
-# The results that each gate's cases must have. One trial cannot decide the last.
+# The results that each gate's cases must have. The trials below cannot decide the last.
 GATES = {"*.delivery.lost == 0": [], "*.*.p95 < 1ns": ["Failure"], "*.*.p95 <= 1.1x baseline": ["Skipped"]}
 
 
@@ -28,7 +29,13 @@ def main() -> None:
         record["gates"] = []
         record["subjects"] = record["subjects"][:1]
         record["subjects"][0]["name"] = NAME
-        del record["subjects"][0]["trials"][1:]
+        # Three trials that differ so much decide no gate against themselves.
+        first = record["subjects"][0]["trials"][0]
+        trials = [copy.deepcopy(first) | {"index": index} for index in range(3)]
+        for trial, p95_us in zip(trials, [1e4, 2e4, 4e4], strict=True):
+            for phase in trial["phases"]:
+                phase["end_to_end_us"]["p95"] = p95_us
+        record["subjects"][0]["trials"] = trials
         record["comparisons"] = []
         record["skipped"] = [{"subject": "absent", "reason": NAME}]
         (run / "result.json").write_text(json.dumps(record))

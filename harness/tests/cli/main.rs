@@ -480,8 +480,11 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
+    // Only Linux has a device that is always full.
+    if queuebench_os::IS_PORTABLE {
+        return;
+    }
     let show = |output: Stdio| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_queuebench"));
         command.args(["profiles", "show", "smoke"]).stdout(output).output().expect("the program runs")
