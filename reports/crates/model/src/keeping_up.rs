@@ -181,6 +181,8 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         shortfall,
         is_only_at_peak: growth == Growth::AtPeak && is_about_speed,
         delivered_per_s: match &evidence.timeline.deliveries {
+            // Whether a service is slow or stood still, nothing shows the rate that it would have had later.
+            Some(track) if trial.has_results() && track.slices.iter().all(|waits| waits.done == 0) => 0.0,
             Some(track) if growth == Growth::Lasting && hides_backlog(track, last) => {
                 let done: u64 = track.slices.iter().map(|waits| waits.done).sum();
                 done as f64 / track.copies as f64 / evidence.timeline.length_s()

@@ -1,7 +1,7 @@
 //! Reads a figure from one trial, as the range in which its truth lies.
 
 use queuebench_model::{
-    FAILED_SHARE_MAX, Hold, KeepingUp, KeptUp, Metric, Phase, Subject, Trial, Unfollowed, Unit, Until,
+    FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Subject, Trial, Unfollowed, Unit, Until,
 };
 
 use super::{Reading, clock_error_us, failures::Failures, not_measured::not_measured};
@@ -71,7 +71,7 @@ impl Observed<'_> {
         if metric == Metric::Received
             && let Some(deliveries) =
                 phase.timeline.as_ref().and_then(|timeline| timeline.deliveries.as_ref())
-            && let Some(found) = keeping_up_in_trial(self.run, trial, phase).filter(KeepingUp::fell_behind)
+            && let Some(found) = keeping_up_in_trial(self.run, trial, phase)
         {
             measured = measured.map(|per_s| per_s.min(found.delivered_per_s * deliveries.copies as f64));
         }

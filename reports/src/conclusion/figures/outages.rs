@@ -55,8 +55,8 @@ impl Observed<'_> {
         reading
     }
 
-    /// For how long a service finished none of its backlog after the load, and then went on. The search for outages ends with
-    /// the load. A service that has paused as long before only works in steps.
+    /// For how long a service finished none of its backlog after the load, and then went on. The search for outages has only those
+    /// that begin within the load. A service that has paused as long before only works in steps.
     fn silence_after_load_s(&self) -> f64 {
         let Self { trial, phase, .. } = *self;
         if trial.service.is_none() || trial.phases.iter().any(|later| later.start_s > phase.start_s) {
@@ -75,6 +75,7 @@ impl Observed<'_> {
             } else if first.backlog >= Some(WAITING_MIN)
                 && silent_s >= LASTING_S
                 && silent_s > STEP_FACTOR * step_s
+                && self.outages().all(|outage| outage.end_s() <= first.start_s)
             {
                 total_s += silent_s;
             }

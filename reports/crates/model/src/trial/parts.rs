@@ -16,10 +16,14 @@ use super::MessageTimes;
 const GAPS_MAX: usize = 1 << 18;
 /// A recorder has room for so many parts at least, because a topic may have more partitions than the profile says.
 const PARTS_MIN: usize = 1 << 14;
-/// The most parts, in some 16 MB. Beyond that, several partitions count as one.
+/// The most parts, in some 32 MB. Beyond that, several partitions count as one.
 const PARTS_MAX: usize = 1 << 18;
 /// A thinned recorder notes that a part served a request at most so often.
 const THINNED_NS: u64 = 1_000_000;
+/// After so long a time in which a part served nothing, it may serve its newest request first.
+const LONG_SILENCE_NS: u64 = 500_000_000;
+/// So many requests in a row must have been overtaken. Fewer may all be slow by themselves.
+const OVERTAKEN_MIN: u64 = 5;
 
 /// One way that requests take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -108,9 +112,55 @@ struct Waiting {
     last_failed: Option<u64>,
     /// The due time of the first request after the last failure, or of the first at all.
     asked: Option<u64>,
+    open_gap: Option<OpenGap>,
+}
+
+/// The gap at the end of a part's last long silence. Only a served message tells which consumers or partition it waited for.
+/// So if the silence ended with a young one, older ones may yet show that the gap began earlier.
+#[derive(Clone, Copy, Debug)]
+struct OpenGap {
+    silent_since: u64,
+    /// By the request that ended it.
+    gap: [u64; 2],
+    /// The requests that became due earlier in the silence, and the first of their due times.
+    overtaken: u64,
+    first_due: u64,
+}
+
+impl OpenGap {
+    #[inline]
+    fn note_served(&mut self, due: u64) {
+        if (self.silent_since..self.gap[0]).contains(&due) {
+            self.overtaken += 1;
+            self.first_due = self.first_due.min(due);
+        }
+    }
+
+    #[inline]
+    fn close(self) -> [u64; 2] {
+        if self.overtaken >= OVERTAKEN_MIN { [self.first_due, self.gap[1]] } else { self.gap }
+    }
 }
 
 impl Waiting {
+    /// Notes a request that was due at `due` and was served at `now`. Returns the gaps that can change no more.
+    #[inline]
+    fn serve(&mut self, due: u64, now: u64) -> [[u64; 2]; 2] {
+        if let Some(open) = &mut self.open_gap {
+            open.note_served(due);
+        }
+        let silent_since = self.last_served;
+        let mut gaps = self.end(due, now);
+        let [start, end] = gaps[0];
+        if end == now && start > silent_since && now.saturating_sub(silent_since) >= LONG_SILENCE_NS {
+            let open = OpenGap { silent_since, gap: gaps[0], overtaken: 0, first_due: start };
+            gaps[0] = self.open_gap.replace(open).map_or([now, now], OpenGap::close);
+        }
+        self.served += 1;
+        self.last_served = silent_since.max(now);
+        gaps
+    }
+
     /// Ends the wait with a request that was due at `due` and was served at `now`.
     ///
     /// After a failure, a sparse part may get no request for long. Nobody waited then, so that time divides the gap.
@@ -132,9 +182,16 @@ impl Waiting {
 struct Skips {
     due_before: AtomicU64,
     served_before: AtomicU64,
+    /// A request that was due earlier may lengthen the open gap, and is never passed over.
+    open_gap_start: AtomicU64,
 }
 
 impl Skips {
+    #[inline]
+    fn passes_over_served(&self, due: u64, now: u64) -> bool {
+        now < self.served_before.load(Relaxed) && due >= self.open_gap_start.load(Relaxed)
+    }
+
     #[inline]
     fn set(&self, before: u64) {
         self.due_before.store(before, Relaxed);
@@ -226,15 +283,14 @@ impl PartRecorder {
     pub fn serve(&self, route: usize, partition: Option<u32>, due: u64, now: u64) {
         for place in self.places(route, partition) {
             let skips = self.skips.get(place);
-            if skips.is_some_and(|skips| now < skips.served_before.load(Relaxed)) {
+            if skips.is_some_and(|skips| skips.passes_over_served(due, now)) {
                 continue;
             }
             let mut waiting = lock(&self.parts[place]);
-            let gaps = waiting.end(due, now);
-            waiting.served += 1;
-            waiting.last_served = waiting.last_served.max(now);
+            let gaps = waiting.serve(due, now);
             if let Some(skips) = skips {
                 skips.set(waiting.last_served + THINNED_NS);
+                skips.open_gap_start.store(waiting.open_gap.map_or(0, |open| open.gap[0]), Relaxed);
             }
             drop(waiting);
             self.keep(place, gaps);
@@ -245,6 +301,9 @@ impl PartRecorder {
     pub fn finish(&self) -> Parts {
         for (place, part) in self.parts.iter().enumerate() {
             let mut waiting = lock(part);
+            if let Some(open) = waiting.open_gap.take() {
+                self.keep(place, [open.close(), [0, 0]]);
+            }
             let gaps = match (waiting.asked, waiting.last_failed) {
                 (Some(asked), _) => waiting.end(asked, u64::MAX),
                 (None, Some(failed)) => waiting.end(failed, failed),
@@ -257,7 +316,8 @@ impl PartRecorder {
             gaps[place].push(gap);
         }
         let mut all = Vec::new();
-        for (place, gaps) in gaps.into_iter().enumerate() {
+        for (place, mut gaps) in gaps.into_iter().enumerate() {
+            gaps.sort_unstable();
             let Waiting { served, last_served, .. } = *lock(&self.parts[place]);
             if served > 0 || !gaps.is_empty() {
                 let partition = (place % self.width).checked_sub(1).and_then(|number| number.try_into().ok());
@@ -344,6 +404,25 @@ mod tests {
         assert_eq!(exact.gaps, [[5_100_400 * US, 8_100_400 * US], [20_000 * MS, u64::MAX]]);
         assert_eq!(thinned.gaps, exact.gaps);
         assert!(thinned.served * 9 < exact.served, "{}", thinned.served);
+    }
+
+    #[test]
+    fn a_gap_begins_with_its_oldest_request_in_whatever_order_they_are_served() {
+        // A message is due every 100 ms and takes 5 ms, except those that wait for the last of a stall.
+        for (waiting, wanted) in [(20, vec![[1_000 * MS, 3_005 * MS]]), (4, Vec::new())] {
+            let recorder = PartRecorder::new(vec![TOPIC], 1).thinned();
+            let mut served = Vec::new();
+            for number in 0..60 {
+                let last = 10 + waiting;
+                let step = if (10..=last).contains(&number) { last } else { number };
+                served.push(((step * 100 + 5) * MS + (step - number), number * 100 * MS));
+            }
+            served.sort_unstable();
+            for (now, due) in served {
+                recorder.serve(0, None, due, now);
+            }
+            assert_eq!(recorder.finish().all[0].gaps, wanted, "{waiting} wait");
+        }
     }
 
     #[test]

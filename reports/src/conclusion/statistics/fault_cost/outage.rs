@@ -8,6 +8,10 @@ use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Side, Tri
 
 use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, length, seconds};
 
+/// A gap at the very end of the load counts if so many of its part's messages became due in it. Fewer may all be slow by
+/// themselves.
+const LAST_MESSAGES_MIN: f64 = 5.0;
+
 pub(super) fn side_of(part: Part) -> Side {
     if matches!(part.route, Route::Delivering { .. }) { Side::Delivering } else { Side::Publishing }
 }
@@ -52,7 +56,8 @@ impl Gaps {
             let mut gaps: Vec<Period> = part.gaps.iter().map(|gap| gap.map(seconds)).collect();
             let last_served_s = seconds(part.last_served);
             if side_of(part.part) == Side::Delivering {
-                keep_while_read(&mut gaps, times, load_end_s);
+                keep_while_read(&mut gaps, times);
+                gaps.retain(|gap| gap[0] < load_end_s - LASTING_S || holds_last_messages(part, *gap, times));
                 if lacks_last_messages(trial) && is_read_at(times, load_end_s) && is_stuck(part, times) {
                     gaps.push([last_served_s, f64::INFINITY]);
                 }
@@ -173,9 +178,8 @@ fn lasting_or_longest(mut periods: Vec<Period>) -> Vec<Period> {
     periods
 }
 
-/// Leaves out the waits that are no outage of delivering: those while the profile keeps consumers away, and that for
-/// a single late message once the load is over.
-fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes, load_end_s: f64) {
+/// Leaves out the waits while the profile keeps consumers away, which are no outage of delivering.
+fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes) {
     for [start_s, end_s] in gaps.iter_mut() {
         for [from_s, to_s] in times.unread.iter().map(|period| period.map(seconds)) {
             if *start_s <= to_s && *end_s >= from_s {
@@ -183,7 +187,21 @@ fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes, load_end_s: f64
             }
         }
     }
-    gaps.retain(|[start_s, end_s]| start_s < end_s && *start_s < load_end_s - LASTING_S);
+    gaps.retain(|[start_s, end_s]| start_s < end_s);
+}
+
+/// Whether several messages of a whole route became due in a lasting gap near the end of the load. Otherwise it is only
+/// the wait for a late one.
+fn holds_last_messages(part: &PartTimes, gap: Period, times: &MessageTimes) -> bool {
+    if part.part.partition.is_some() || length(&gap) < LASTING_S {
+        return false;
+    }
+    let later = times.bins.values().rev().take_while(|bin| seconds(bin.first_due) >= gap[0]);
+    let due: u64 = later.map(|bin| bin.responses.count).sum();
+    let is_topic =
+        |other: &&PartTimes| other.part.partition.is_none() && side_of(other.part) == Side::Publishing;
+    let topics = times.parts.all.iter().filter(is_topic).count();
+    due as f64 / topics.max(1) as f64 >= LAST_MESSAGES_MIN
 }
 
 /// Whether consumers were meant to read when the load ended, and we could see them.

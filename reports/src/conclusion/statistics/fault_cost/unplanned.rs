@@ -45,7 +45,8 @@ pub fn find_outages(trial: &mut Trial) {
     if !trial.faults.is_empty() {
         return;
     }
-    let gaps = Gaps::new(&times, trial, last_phase.end_s);
+    let load_end_s = last_phase.end_s;
+    let gaps = Gaps::new(&times, trial, load_end_s);
     let mut load = Load { groups: times.groups, bins: bins(&times), gaps };
     let own_pauses = OwnPauses::from_watch(watch);
     // A service reads on while we do not see it.
@@ -68,8 +69,10 @@ pub fn find_outages(trial: &mut Trial) {
     UnplannedOutage::keep_longest(&mut outages, UnplannedOutage::KEPT_MAX, |outage| outage);
     trial.outages = outages;
     for phase in &mut trial.phases {
+        // A silence that begins within the load counts to its end.
+        let end_s = if phase.end_s < load_end_s { phase.end_s } else { f64::INFINITY };
         let within_s = |gaps: &[Period]| {
-            let overlaps_s = gaps.iter().map(|gap| gap[1].min(phase.end_s) - gap[0].max(phase.start_s));
+            let overlaps_s = gaps.iter().map(|gap| gap[1].min(end_s) - gap[0].max(phase.start_s));
             overlaps_s.fold(0.0, |sum_s, overlap_s| sum_s + overlap_s.max(0.0))
         };
         phase.silence =
@@ -371,8 +374,11 @@ impl Search<'_> {
         let [from_s, to_s] = load_around(trial, time[0]).unwrap_or([0.0, f64::INFINITY]);
         let alike = &around[around.partition_point(|bin| bin.last_s < from_s)..];
         let alike = &alike[..alike.partition_point(|bin| bin.first_s < to_s)];
+        // The messages that became due within the gap say nothing of what is usual.
+        let later = &alike[alike.partition_point(|bin| bin.first_s < time[1])..];
+        let calmest = if later.len() >= SERVINGS_MIN { later } else { alike };
         let usual = Usual::before(time[0], around, alike, load.groups)
-            .unwrap_or_else(|| Usual::at_best(alike, load.groups));
+            .unwrap_or_else(|| Usual::at_best(calmest, load.groups));
         let [mut publishing, delivering] =
             Effect::during_episode(load, &episode(time), usual, around).worst_parts(time);
         publishing.periods.retain(|period| {

@@ -45,9 +45,14 @@ fn line_of_gate(stalls_s: &[[f64; 2]]) -> String {
 
 /// The same after any change to when its messages are done.
 fn line_after(change: impl FnOnce(&mut [Message])) -> String {
+    line_for("unavailable < 10s", 40, change)
+}
+
+/// The same for any gate and length.
+fn line_for(gate: &str, length_s: u32, change: impl FnOnce(&mut [Message])) -> String {
     let mut case = Case::draw(0);
     case.rate_per_s = 20;
-    case.length_s = 40;
+    case.length_s = length_s;
     case.work_s = 0.02;
     case.health = Health::Sound;
     case.broker = None;
@@ -56,7 +61,7 @@ fn line_after(change: impl FnOnce(&mut [Message])) -> String {
     change(&mut messages);
     let mut run = super::run(&case, &messages);
     summarize(&mut run);
-    let gate: gate::Gate = "unavailable < 10s".parse().unwrap();
+    let gate: gate::Gate = gate.parse().unwrap();
     gate.evaluate(&run.encode(), None).unwrap()[0].to_string()
 }
 
@@ -103,5 +108,35 @@ fn a_standstill_passes_no_limit_however_slowly_the_service_catches_up() {
             }
         });
         assert!(line.starts_with(start), "{work_s} s of work: {line}");
+    }
+}
+
+/// Lets the messages that would be done within a stall follow its end, each `spacing_s` after the one that was due before it.
+fn stall(messages: &mut [Message], [start_s, end_s]: [f64; 2], spacing_s: f64) {
+    let mut done_s = end_s;
+    for message in messages.iter_mut().filter(|message| (start_s..end_s).contains(&message.done)) {
+        message.done = done_s;
+        done_s += spacing_s;
+    }
+}
+
+#[test]
+fn an_outage_counts_whole_wherever_it_lies_and_in_whatever_order_it_ends() {
+    for (length_s, stall_s, spacing_s, gate, start) in [
+        // The newest message is done first.
+        (6, [2.0, 4.0], -0.000_1, "unavailable < 1900ms", "✗ unavailable < 1900ms:"),
+        (6, [2.0, 4.0], -0.000_1, "unavailable < 2200ms", "✓"),
+        (3, [0.0, 2.0], 0.004, "unavailable < 1900ms", "✗ unavailable < 1900ms:"),
+        (6, [5.6, 12.0], 0.001, "unavailable < 6s", "✗ unavailable < 6s:"),
+        (6, [5.6, 12.0], 0.001, "unavailable < 7s", "✓"),
+        // Two slow messages at the end are no outage.
+        (6, [5.9, 12.0], 0.001, "unavailable < 1s", "✓"),
+        (6, [0.0, 9.0], 0.001, "unavailable < 7s", "✗"),
+        (6, [0.0, 9.0], 0.001, "throughput_per_s > 18", "✗"),
+        (6, [0.0, 7.0], 0.001, "throughput_per_s > 5", "✗"),
+        (6, [2.0, 4.0], 0.001, "throughput_per_s > 18", "✓"),
+    ] {
+        let line = line_for(gate, length_s, |messages| stall(messages, stall_s, spacing_s));
+        assert!(line.starts_with(start), "{stall_s:?} of {length_s} s: {line}");
     }
 }
