@@ -44,7 +44,9 @@ impl Grants {
 
     fn allow(&self, value: f64, is_meant: impl Fn(&Target) -> bool) -> bool {
         self.limits.iter().any(|Condition { target, operator, limit }| {
-            is_meant(target) && matches!(limit, Limit::Value(limit) if operator.holds(value, *limit))
+            let Limit::Value(limit) = *limit else { return false };
+            // A condition like `error_share > 1%` sets no bound, so it allows nothing.
+            is_meant(target) && operator.holds(value, limit) && !operator.holds(f64::INFINITY, limit)
         })
     }
 
@@ -191,5 +193,12 @@ mod tests {
         assert!(!is_allowed("*.FIRST.missing_share <= 51%"));
         assert!(!is_allowed("*.*.missing_share <= 49%"));
         assert!(!is_allowed("other.*.missing_share <= 51%"));
+    }
+
+    #[test]
+    fn only_an_upper_bound_allows_failures() {
+        for gate in ["missing_share >= 0", "error_share > 1%", "error_share != 0", "*.delivery.lost >= 0"] {
+            assert!(!is_allowed(gate), "{gate}");
+        }
     }
 }
