@@ -25,6 +25,7 @@ pub(crate) const FEW_TRIALS_FACTOR: f64 = 4.0;
 const TOO_FEW: &str = "there are too few trials for an interval; give both runs three or more";
 const OPEN: &str = "the interval includes the limit; more trials in both runs may decide it";
 const NO_FIGURE: &str = "the baseline has no such figure; measure it again";
+const HAS_FAILED: &str = "the baseline's own figure has failed; mend that, and measure it again";
 
 /// A verdict against a baseline.
 pub(crate) struct BaselineVerdict {
@@ -110,6 +111,11 @@ impl Judge<'_> {
         let mut with_all = self.compare(&samples, bound);
         if with_all.verdict.outcome != LimitOutcome::Failed {
             return with_all;
+        }
+        // Such a baseline has only the figure of its served messages. To beat that is a pass, but to miss it proves nothing.
+        if before.best.is_none() && !with_all.verdict.reading.has_failed() {
+            let verdict = with_all.verdict.in_doubt(LimitOutcome::Inconclusive, HAS_FAILED);
+            return BaselineVerdict { verdict, ratio: None, is_open: false };
         }
 
         // It has failed, unless the trials that we disturbed are the reason.

@@ -375,6 +375,14 @@ fn a_baseline_hides_neither_failures_nor_an_outage_and_its_own_range_counts() {
     assert_line(&against(Some(&before), &before, &no_slower), Passed, "equal to the baseline");
     let refusing = thrice(Kind::Queue, healthy().with(130, Fate::Refused));
     assert_line(&against(Some(&before), &refusing, &no_slower), Failed, "beyond any limit");
+    // The p95 of the few that a baseline served is no figure to fail by.
+    assert_line(&against(Some(&refusing), &before, &no_slower), Passed, "");
+    let slower = thrice(Kind::Queue, slow(0.4));
+    assert_line(
+        &against(Some(&refusing), &slower, &no_slower),
+        Inconclusive,
+        "baseline's own figure has failed",
+    );
     let stalled = run(Kind::Queue, &[healthy(), healthy().with_outage(2.0), healthy()], None);
     assert_line(&against(Some(&before), &stalled, &no_slower), Failed, "in trial 2");
     // A build whose hold has always been slower has not become worse.
