@@ -50,6 +50,8 @@ pub(crate) struct Carried<'r> {
     pub(crate) outcome: LoadOutcome,
     /// Its largest one. `None` if no more waited than were in work.
     pub(crate) backlog: Option<Backlog>,
+    /// The most messages that waited or were in work.
+    pub(crate) largest_lag: u64,
     /// The largest of those that put it behind. A fault that is over may have left a larger one.
     pub(crate) behind_by: Option<Backlog>,
     /// The phase of that backlog, if it is far larger than that of the phase in which the subject first fell behind.
@@ -213,6 +215,8 @@ impl Concluded {
         let behind_by = worst.map(|(phase, peak)| backlog_of(phase, peak));
         // A backlog may reach its peak after the last judged phase.
         let backlog = behind_by.into_iter().chain(backlog).max_by_key(|backlog| backlog.messages);
-        Some(Carried { subject, outcome, backlog, behind_by, largest_in })
+        let in_work = judged.iter().map(|(_, found)| found.largest_backlog).max()?;
+        let largest_lag = backlog.map_or(in_work, |backlog| backlog.messages);
+        Some(Carried { subject, outcome, backlog, largest_lag, behind_by, largest_in })
     }
 }

@@ -5,7 +5,7 @@ use queuebench_model::{Direction, Metric, Phase, Stage, Trial, recovery::phase_o
 use super::{Judge, Measure};
 use crate::{
     conclusion::{
-        figures::{LACKS_TRIALS, Reading},
+        figures::{FROM_BROKER, LACKS_TRIALS, Reading},
         statistics::{is_skipped, measured_as},
     },
     text::span,
@@ -134,9 +134,13 @@ impl Judge<'_> {
             }
             _ => Reading::of_keeping_up(observed.kept_up()),
         };
-        if measure == Measure::KeptUp && !reading.is_known() && observed.hides_work() {
-            // A longer load would not help.
-            reading = Reading::unknown(crate::conclusion::figures::FROM_BROKER);
+        // In these cases, a longer load would not help.
+        if measure == Measure::KeptUp && !reading.is_known() {
+            if observed.hides_work() {
+                reading = Reading::unknown(FROM_BROKER);
+            } else if trial.is_broken() {
+                reading = Reading::unknown("it has broken its guarantee; mend that first");
+            }
         }
         if trial.cut_short.is_some() {
             // A part of the load can show that it fell behind or that the largest figure is too high, and nothing else.

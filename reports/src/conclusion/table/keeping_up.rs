@@ -91,7 +91,8 @@ fn without_our_share(found: KeepingUp, phase: &Phase) -> KeepingUp {
     if is_ours { not_decided(found) } else { found }
 }
 
-/// A service is not to blame for what is left when a phase ends in an outage of its broker.
+/// A service is not to blame for what is left when a phase ends in an outage of its broker. And a subject that loses
+/// messages against its guarantee has no backlog of those, which proves nothing.
 fn judge(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp> {
     let found = model::keeping_up(trial, phase, groups)?;
     let ends_phase = |outage: &UnplannedOutage| {
@@ -101,7 +102,8 @@ fn judge(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp>
     };
     let is_excused =
         trial.service.is_some() && found.kept_up == KeptUp::No && trial.outages.iter().any(ends_phase);
-    Some(if is_excused { not_decided(found) } else { found })
+    let is_unproven = found.kept_up == KeptUp::Yes && trial.is_broken() && trial.delivery.lost > 0;
+    Some(if is_excused || is_unproven { not_decided(found) } else { found })
 }
 
 fn not_decided(found: KeepingUp) -> KeepingUp {

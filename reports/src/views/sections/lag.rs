@@ -134,6 +134,8 @@ impl Sections<'_> {
                 lag: "Lag: messages without a result so far",
                 latency: if is_ambiguous {
                     "p95 until a message's first result"
+                } else if self.run.trials().any(|trial| trial.has_failed_p95) {
+                    "p95, by when a message was due, and a gap where it failed"
                 } else if lacks_results {
                     "p95 of those with a result, by when a message was due"
                 } else {

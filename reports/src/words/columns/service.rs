@@ -42,7 +42,7 @@ impl LagColumn {
             Self::Largest if let Some(group) = &figures.group => {
                 Some(format!("{}{}", if group.is_lag_unknown { "≥" } else { "" }, count(group.largest_lag)))
             }
-            Self::Largest => Some(count(carried?.backlog?.messages)),
+            Self::Largest => Some(count(carried?.largest_lag)),
             // The service may still hold what its broker has handed out.
             Self::CaughtUp if service.hides_work || !figures.open_ends().is_empty() => None,
             Self::CaughtUp => {
