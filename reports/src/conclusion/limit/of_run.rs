@@ -73,7 +73,11 @@ impl Judge<'_> {
                 let is_open = trials().any(Trial::may_fail_unseen);
                 reading.widen(
                     if is_unread || is_open { f64::INFINITY } else { total + unidentified as f64 },
-                    "the run cannot rule out further ones; give --results, and limit missing_share",
+                    if trials().all(Trial::has_results) {
+                        "the run cannot rule out further ones; limit missing_share instead"
+                    } else {
+                        "the run cannot rule out further ones; give --results, and limit missing_share"
+                    },
                 );
             }
             _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => {

@@ -164,13 +164,16 @@ fn unanswered(run: &Concluded, subject: &Subject, figures: &ServiceFigures) -> u
     run.about(subject).counts.lost.saturating_sub(failed)
 }
 
-/// Results settle the question, unless some are missing.
+/// Results settle the question of retries, unless some are missing. A message may become a dead letter after its result.
 fn further_stages(run: &Concluded, subject: &Subject, figures: &ServiceFigures) -> Option<Caveat> {
-    let grown = &figures.group.as_ref()?.unfollowed;
+    let mut grown = figures.group.as_ref()?.unfollowed.clone();
     let is_settled = figures.results.is_some()
         && unanswered(run, subject, figures) == 0
         && run.about(subject).state != DeliveryState::NotVerified;
-    if grown.is_empty() || is_settled {
+    if is_settled {
+        grown.retain(Unfollowed::takes_dead_letters);
+    }
+    if grown.is_empty() {
         return None;
     }
     let names = Vec::from_iter(grown.iter().map(|one| format!("`{}`", one.name)));

@@ -80,6 +80,12 @@ pub struct Unfollowed {
     pub flag: String,
 }
 
+impl Unfollowed {
+    pub fn takes_dead_letters(&self) -> bool {
+        self.flag.starts_with("--dead-letters ")
+    }
+}
+
 /// What arrived in a further stage, or among the dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -38,9 +38,9 @@ impl Broker for Redis {
                     Control::open(Arc::new(RedisConfig { stream: name.to_owned(), ..config.clone() }))
                         .await?;
                 if Extent::ask(&control, name).await.is_ok_and(|found| found == Some(Extent::default())) {
-                    findings
-                        .cautions
-                        .push(format!("the stream `{name}` has never had a dead letter; check its name"));
+                    findings.cautions.push(format!(
+                        "the stream `{name}` had no entry before the run; if it gets none, check its name"
+                    ));
                 }
             }
             Ok(findings)

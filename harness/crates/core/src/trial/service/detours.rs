@@ -78,7 +78,7 @@ pub(super) async fn read_stage(
 }
 
 /// Reads the dead-letter queue until `stop`, and marks our messages in it as failed. Adds a gap if dead letters may
-/// have been missed. Without results, those that cannot be identified are a gap too.
+/// have been missed.
 pub(super) async fn read_dead_letters(
     service: &Service,
     mut source: Box<dyn Results>,
@@ -120,26 +120,13 @@ pub(super) async fn read_dead_letters(
     let unread = source.unread();
     figures.unidentified += unread;
 
-    let unseen = unseen.or(gap.map(|gap| gap.cause));
-    let doubt = match (figures.unidentified, unseen) {
-        (_, Some(reason)) => Some(format!("queuebench may have missed dead letters in `{name}`: {reason}")),
-        (0, None) => None,
-        // Results show by themselves which messages are done.
-        (_, None) if config.results.is_some() => None,
-        (_, None) if unread > 0 => Some(format!(
-            "the queue `{name}` got {unread} dead letters, and queuebench cannot read whose they are; give --dead-letters its \
-             exchange, or give --results"
-        )),
-        (count, None) => Some(format!(
-            "`{name}` got {count} dead letters that do not show whose they are; put {{{{id}}}} where the service keeps it, \
-             or give --results"
-        )),
-    };
     let mut records = records.borrow_mut();
     figures.ours = records.failed.len() as u64;
-    if let Some(cause) = doubt {
+    if let Some(reason) = unseen.or(gap.map(|gap| gap.cause)) {
+        let cause = format!("queuebench may have missed dead letters in `{name}`: {reason}");
         records.seen.gaps.push(Gap { cause, explains_missing: false });
     }
+    records.seen.only_counts_dead_letters = unread > 0;
     records.seen.lacks_dead_letter_place = source.is_absent();
     records.seen.figures.dead_letters = Some(figures);
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use queuebench_model::{Doubt, Fact, Latency, Trial, Watched};
+use queuebench_model::{Arrivals, Doubt, Fact, Latency, Trial, Watched};
 use queuebench_queue::service::Gap;
 
 use super::Seen;
@@ -39,6 +39,7 @@ impl Seen {
             );
             self.gaps.push(Gap { cause, explains_missing: false });
         }
+        self.gaps.extend(self.gap_of_unidentified_dead_letters(trial, config));
         // A result proves its message done, whatever else the broker did.
         let has_all_results = config.results.is_some() && trial.delivery.lost + trial.not_received == 0;
         self.gaps.retain(|gap| !(gap.explains_missing && has_all_results));
@@ -73,6 +74,32 @@ impl Seen {
             self.add_catch_up(trial, [*load.start(), *load.end()], config.timeout.0);
         }
         trial.take_service(self.figures);
+    }
+
+    /// A dead letter of unknown origin may be one of our messages, even one that has had its result. Only those that the missing
+    /// results account for leave no doubt.
+    fn gap_of_unidentified_dead_letters(&self, trial: &Trial, config: &ServiceConfig) -> Option<Gap> {
+        let Arrivals { name, ours, unidentified, .. } = self.figures.dead_letters.as_ref()?;
+        let without_result =
+            if config.results.is_some() { trial.delivery.lost + trial.not_received } else { 0 };
+        if *unidentified <= without_result.saturating_sub(*ours) {
+            return None;
+        }
+        let letters = if *unidentified == 1 {
+            "1 dead letter".to_owned()
+        } else {
+            format!("{unidentified} dead letters")
+        };
+        let cause = if self.only_counts_dead_letters {
+            format!(
+                "the queue `{name}` got {letters}, and queuebench cannot read whose they are; give --dead-letters its exchange"
+            )
+        } else {
+            format!(
+                "`{name}` got {letters} without an id, which may be the run's; put {{{{id}}}} where the service keeps it"
+            )
+        };
+        Some(Gap { cause, explains_missing: false })
     }
 
     /// How many of our messages the group had not passed at the end.

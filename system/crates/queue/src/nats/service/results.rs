@@ -47,6 +47,8 @@ pub(super) struct Tail {
     unheard: Vec<Unheard>,
     /// All messages of the subscription.
     heard: u64,
+    /// Whether nothing was heard by the end, and no stream knew the subject.
+    is_absent: bool,
     published: Published,
 }
 
@@ -82,6 +84,7 @@ impl Tail {
             tallies,
             unheard,
             heard: 0,
+            is_absent: false,
             published: input.published,
         })
     }
@@ -166,6 +169,7 @@ impl Tail {
                 return Ok(None);
             }
         }
+        self.is_absent = true;
         let and = if streams.is_some() {
             "no stream names or holds it"
         } else {
@@ -176,8 +180,10 @@ impl Tail {
     }
 
     async fn compare_with_streams(&mut self) -> Result<Option<Gap>, QueueError> {
-        if self.role == Role::Main && self.heard == 0 {
-            return self.gap_of_silence().await;
+        if self.role != Role::Stage && self.heard == 0 {
+            let gap = self.gap_of_silence().await?;
+            // A sound service never has a dead letter.
+            return Ok(if self.role == Role::Main { gap } else { None });
         }
         let until = Instant::now() + STORE_WAIT;
         for tally in self.tallies.iter().filter(|tally| tally.has_heard()) {
@@ -198,6 +204,10 @@ impl Tail {
 }
 
 impl Results for Tail {
+    fn is_absent(&self) -> bool {
+        self.is_absent
+    }
+
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             let count = into.len();
