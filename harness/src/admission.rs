@@ -89,7 +89,7 @@ pub(crate) async fn admit(
     if is_given
         && admission.refusal.is_none()
         && let Ok(client) = ClientSettings::from_json(config)
-        && let Some(findings) = limits::examine(&client, request, profile, given).await
+        && let Some(findings) = limits::examine(&client, profile, given).await
     {
         admission.judge(&findings, request);
     }

@@ -113,8 +113,19 @@ impl Cli {
     /// Reads the process's arguments. A usage error is printed, and ends the process with 2.
     pub(crate) fn of_process() -> Self {
         let words = guesses::words_of_process();
-        Self::try_parse_from(&words)
-            .unwrap_or_else(|error| guesses::with_hint(error, &Self::command(), &words).exit())
+        let error = match Self::try_parse_from(&words) {
+            Ok(cli) => return cli,
+            Err(error) => guesses::with_hint(error, &Self::command(), &words),
+        };
+        // The help and the version are such errors too, and clap would hide a failure to write them.
+        if let Err(failure) = error.print()
+            && failure.kind() != io::ErrorKind::BrokenPipe
+            && !error.use_stderr()
+        {
+            say(&format!("error: cannot write to standard output: {failure}"));
+            std::process::exit(Exit::Failed.code().into());
+        }
+        std::process::exit(error.exit_code())
     }
 
     /// Whether the command sets up its own logging, as a pipeline service does.

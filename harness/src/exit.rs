@@ -6,6 +6,7 @@ use queuebench_harness::profile::ProfileError;
 use queuebench_reports::folder::FolderError;
 use queuebench_reports::gate::GateError;
 
+use crate::admission::Misnamed;
 use crate::run::experiment::Usage;
 
 /// The program's exit codes. If several apply, the order of precedence is interrupted, violated, gate, missing,
@@ -22,7 +23,7 @@ pub enum Exit {
     Gate,
     /// Delivery or consistency was violated.
     Violated,
-    /// A required subject could not be started.
+    /// A required subject could not be started or reached, or its server cannot take the load.
     Missing,
     /// Stopped by a signal; what was measured is kept.
     Interrupted,
@@ -33,6 +34,7 @@ impl Exit {
     pub(crate) fn of_error(error: &anyhow::Error) -> Self {
         let is_usage = error.chain().any(|cause| {
             cause.is::<Usage>()
+                || cause.is::<Misnamed>()
                 || cause.is::<ProfileError>()
                 || cause.is::<GateError>()
                 || cause.is::<queuebench_harness::subject::SettingsError>()

@@ -2,7 +2,7 @@
 
 use queuebench_harness::guard::demand;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{ClientSettings, SubjectRequest};
+use queuebench_harness::subject::ClientSettings;
 use queuebench_queue::guest::Findings;
 use queuebench_queue::guest::limits::{self, Demand, Gauged};
 use queuebench_queue::{QueueConfig, QueueError};
@@ -13,12 +13,10 @@ use super::in_time;
 /// The findings about the limits of a subject's servers of the `given` kinds. `None` if it has no built-in queue client.
 pub(super) async fn examine(
     client: &ClientSettings,
-    request: &SubjectRequest,
     profile: &Profile,
     given: &[Server],
 ) -> Option<Findings> {
-    let shards = if request.backend.takes_one_shard() { 1 } else { profile.shards };
-    let (queue, demand) = demand(client, profile, shards)?;
+    let (queue, demand) = demand(client, profile, profile.shards)?;
     let mut findings = Findings::default();
     note(queue, given, &demand, &mut findings).await;
     Some(findings)

@@ -52,10 +52,9 @@ fn the_workers_of_several_shards_add_up() {
     // One shard's workers finish 40 a second, so it takes all three.
     let profile =
         format!("shards = 3\n{}", profile("consumers = 2", "80/s", "2s", "work = '50ms'; prefetch = 1"));
-    let runs = ["memory", "nats"].map(|backend| run_on(&profile, backend).0);
-    for (name, trial, figures) in runs.iter().flat_map(trials) {
-        let [consumers, concurrency] = if name == "nats" { [6, 1] } else { [2, 3] };
-        assert_eq!([figures.busy.len(), figures.concurrency as usize], [consumers, concurrency], "{name}");
+    let (run, _) = run_on(&profile, "nats");
+    for (name, trial, figures) in trials(&run) {
+        assert_eq!([figures.busy.len(), figures.concurrency as usize], [6, 1], "{name}");
         assert!(figures.done_by_consumer.iter().all(|done| *done > 0), "{name}: {figures:?}");
         assert_eq!([figures.done, figures.waiting_us.count, trial.delivery.acknowledged], [160; 3], "{name}");
         assert!((figures.planned_work_s - 8.0).abs() < 1e-6, "{name}: {figures:?}");

@@ -485,15 +485,17 @@ fn output_that_cannot_be_written_is_an_error_unless_its_reader_has_gone() {
     if queuebench_os::IS_PORTABLE {
         return;
     }
-    let show = |output: Stdio| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_queuebench"));
-        command.args(["profiles", "show", "smoke"]).stdout(output).output().expect("the program runs")
-    };
-    let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
-    assert_fails(&show(full.into()), 1, "cannot write to standard output");
-    let (reader, writer) = std::io::pipe().expect("a pipe");
-    drop(reader);
-    assert_exit(&show(writer.into()), 0);
+    for line in ["profiles show smoke", "--version", "--help"] {
+        let show = |output: Stdio| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_queuebench"));
+            command.args(words(line)).stdout(output).output().expect("the program runs")
+        };
+        let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
+        assert_fails(&show(full.into()), 1, "cannot write to standard output");
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        assert_exit(&show(writer.into()), 0);
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ const HEAD: &str = "# Flags and exit codes
 | 2 | bad usage, profile or configuration |
 | 3 | a gate or objective failed |
 | 4 | delivery or consistency was violated |
-| 5 | a required system could not be started |
+| 5 | a required system could not be started or reached, or its server cannot take the load |
 | 130 | interrupted; the run's folder has what was measured until then |
 
 If several apply, the precedence is 130, 4, 3, 5, 1.

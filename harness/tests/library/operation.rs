@@ -168,7 +168,7 @@ async fn what_only_a_queue_can_use_is_refused() {
         (test().operation("a < b", succeeds), "is no name"),
         (test().profile("jobs"), "[consumer] is for queues"),
         (test().profile("kv-steady"), "the `operation` of a store"),
-        (test().flags(["--shards=2"]), "an operation runs in this process"),
+        (test().flags(["--shards=2"]), "can be loaded from one process only"),
     ] {
         let error = test.run().await.unwrap_err();
         assert!(error.kind() == ErrorKind::WrongValue && error.to_string().contains(wanted), "{error}");

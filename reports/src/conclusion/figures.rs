@@ -52,6 +52,11 @@ impl<'r> Figures<'r> {
         if self.has_deliveries() { self.own(metric) } else { metric.for_operations() }
     }
 
+    /// Whether it is a queue that nothing consumes from.
+    pub(super) fn only_publishes(&self) -> bool {
+        self.kind.has_consumers && self.run.profile.only_publishes
+    }
+
     fn has_deliveries(&self) -> bool {
         self.kind.has_consumers && !self.run.profile.only_publishes
     }
@@ -65,6 +70,9 @@ impl<'r> Figures<'r> {
         let metric = self.own(metric);
         if metric.is_end_to_end() && self.run.profile.only_publishes {
             return Reading::unknown("nothing consumes during this load; limit the response time");
+        }
+        if metric == Metric::Received && self.only_publishes() {
+            return Reading::unknown("nothing consumes during this load; limit throughput_per_s");
         }
         self.observe(trial, phase, metric).read(self.subject, metric)
     }

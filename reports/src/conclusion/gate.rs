@@ -19,7 +19,7 @@ use std::{fmt, str::FromStr};
 
 use queuebench_model::{
     Metric, Subject, Until,
-    condition::{self, Condition, Limit, Operator, Target, matches_name, matches_pair},
+    condition::{self, Condition, LedgerCount, Limit, Operator, Target, matches_name, matches_pair},
 };
 
 use crate::{
@@ -165,6 +165,26 @@ impl Gate {
         Ok(verdicts)
     }
 
+    /// Whether it counts the messages that came more than once.
+    pub fn is_about_repeats(&self) -> bool {
+        matches!(self.target, Target::Delivery(_, LedgerCount::Duplicated))
+    }
+
+    /// Whether it has this subject's own name, and no `*` in its place.
+    pub fn names_subject(&self, name: &str) -> bool {
+        match &self.target {
+            Target::Delivery(subject, _) => subject == name,
+            Target::Phase(pair, _) | Target::KeptUp(pair) => {
+                pair.strip_prefix(name).is_some_and(|phase| phase.starts_with('.'))
+            }
+        }
+    }
+
+    /// Whether it asks for a figure of consumers by name. A bare `p95` also fits a load that only publishes.
+    pub fn needs_consumers(&self) -> bool {
+        self.metric().is_some_and(|metric| names_consumers(&self.text, metric))
+    }
+
     /// Whether it may allow messages to fail.
     pub fn is_allowance(&self) -> bool {
         let is_of_failures =
@@ -174,6 +194,9 @@ impl Gate {
 
     fn measure(&self, figures: &Figures<'_>) -> Measure {
         match self.target {
+            Target::Phase(_, metric) if self.needs_consumers() && figures.only_publishes() => {
+                Measure::Metric(metric)
+            }
             Target::Phase(_, metric) => Measure::Metric(figures.meaning(metric)),
             Target::KeptUp(_) => Measure::KeptUp,
             Target::Delivery(_, count) => Measure::Count(count),
@@ -216,6 +239,13 @@ impl Gate {
         }
         Ok(places)
     }
+}
+
+/// Whether the `text` of a limit names its metric as one of the consumers.
+fn names_consumers(text: &str, metric: Metric) -> bool {
+    let text = text.to_lowercase().replace(['-', ' '], "_");
+    metric == Metric::Received
+        || metric.is_end_to_end() && (text.contains("end_to_end") || text.contains("e2e"))
 }
 
 impl FromStr for Gate {

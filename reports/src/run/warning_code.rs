@@ -140,7 +140,7 @@ warning_codes! {
     Handler: "handler", "Handler";
     /// Your test made the bodies of the messages, so `payload` did not set their size.
     OwnBodies: "own-bodies", "Own bodies";
-    /// A system can be loaded from one process only.
+    /// In a run of an earlier version, a system had one shard where several were asked for.
     OneShardOnly: "one-shard-only", "One shard only";
     /// The merged shards did not start together.
     ShardsApart: "shards-apart", "Shards apart";

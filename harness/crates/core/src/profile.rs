@@ -124,6 +124,9 @@ pub struct Profile {
     /// How long consumers may take after the load. Default `45s`, or `60s` if a Kafka consumer is killed.
     #[serde(default = "default_drain_deadline")]
     pub drain_deadline: Span,
+    /// Read a service's results for its `timeout` after the last one, to count late repeats. A gate on `duplicated` sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub await_repeats: bool,
     /// The table `[workload]`: the messages, producers and consumers.
     #[serde(deserialize_with = "Workload::deserialize_with_one_body")]
     pub workload: Workload,

@@ -117,19 +117,18 @@ impl Journal {
     }
 
     /// Records that a subject is skipped, and tells the user. The subject also counts as missing, which ends the run,
-    /// if `required` names it or one of its servers that did not start. A refused subject counts as a failure instead.
+    /// if `required` names it or one of its servers that did not start. A refused subject fails the run in any case.
     pub(crate) fn skip(&mut self, name: &str, skip: Skip, required: &[String], ui: &Ui) {
         let (Skip::Unable(reason) | Skip::Absent { reason, .. } | Skip::Refused(reason)) = &skip;
         ui.say(&format!("skipping {name}: {reason}"));
         let is_required = required.iter().any(|it| it == name);
         let is_missing = match &skip {
-            Skip::Unable(_) => is_required,
+            Skip::Unable(_) | Skip::Refused(_) => is_required,
             Skip::Absent { servers, .. } => {
                 is_required || required.iter().any(|it| servers.contains(&it.as_str()))
             }
-            Skip::Refused(_) => false,
         };
-        if let Skip::Refused(_) = skip {
+        if matches!(skip, Skip::Refused(_)) && !is_missing {
             self.failures.push(format!("{name} got no load: {reason}"));
         }
         let skipped = match skip {

@@ -48,7 +48,7 @@ impl RunReport {
     pub(crate) fn remarks(&self) -> impl Iterator<Item = String> {
         let failures = self.failures.iter().map(|failure| format!("error: {failure}"));
         let missing = self.missing.iter().map(|Skipped { subject, reason }| {
-            format!("error: {subject} is required and could not be started: {reason}")
+            format!("error: {subject} is required and got no load: {reason}")
         });
         let gates = self.conclusion(None).gates.all;
         gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)

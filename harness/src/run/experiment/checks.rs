@@ -6,7 +6,7 @@ use queuebench_harness::subject::{
     BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
 };
 use queuebench_harness::units::Size;
-use queuebench_reports::gate::Gate;
+use queuebench_reports::gate::{Gate, Slo};
 use queuebench_testcontainers::{Server, Via};
 
 use super::gates::Gates;
@@ -134,6 +134,18 @@ pub(super) fn check_gates(
     let phases: Vec<_> =
         profile.phases.iter().filter(|phase| phase.measured).map(|phase| phase.name.as_str()).collect();
     gates.check_names(&names, &phases).map_err(|error| Usage::new(error.to_string()))
+}
+
+/// Refuses a limit that names a figure of consumers, for a load that only publishes.
+pub(super) fn check_limits_without_consumers(gates: &Gates, objective: &[Slo]) -> Result<(), Usage> {
+    let of_gates = gates.gates.iter().filter(|gate| gate.needs_consumers()).map(Gate::to_string);
+    let of_objective = objective.iter().filter(|slo| slo.needs_consumers()).map(Slo::to_string);
+    match of_gates.chain(of_objective).next() {
+        Some(limit) => Err(Usage::new(format!(
+            "`{limit}` needs consumers, and a load with 0 groups only publishes; limit the response time or throughput_per_s"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Checks that at least one subject can run the profile, and that every subject accepts its settings and messages of

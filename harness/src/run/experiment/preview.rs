@@ -190,12 +190,14 @@ fn trial_length(profile: &Profile) -> Duration {
 }
 
 /// Estimates the time of one round: a trial of every subject that can run the load, at every point. That of a service
-/// includes its wait for dead letters.
+/// includes its wait for dead letters and repeats.
 fn round_length(points: &[Point]) -> Duration {
     let mut round = Duration::ZERO;
     for point in points {
         for subject in able(point) {
-            let wait = subject.service().map_or(Duration::ZERO, |service| service.wait_for_dead_letters());
+            let wait = subject
+                .service()
+                .map_or(Duration::ZERO, |service| service.wait_after_last_message(&point.profile));
             round = round.saturating_add(trial_length(&point.profile)).saturating_add(wait);
         }
     }

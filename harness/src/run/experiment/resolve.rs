@@ -80,7 +80,7 @@ impl Request {
             sweep::plan(&builder, &self.servers, &set, &base, remarks)?
         };
         self.complete_points(&mut points, &axes, &draft, remarks)?;
-        let named = skips::named_subjects(&self, &draft);
+        let named = skips::named_subjects(&self, &draft, &gates);
         skips::leave_out_or_refuse(&mut points, &named, &self.servers, &draft.task)?;
         require.extend(named);
         // A search has no number of trials that is known beforehand.
@@ -315,6 +315,13 @@ impl Request {
         self.servers.apply(profile, subjects)?;
         systems::warn_of_bare_queues(profile, subjects, remarks);
         let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
+        if groups == 0 {
+            checks::check_limits_without_consumers(gates, &self.question.slo)?;
+        }
+        if gates.gates.iter().any(Gate::is_about_repeats) && subjects.iter().any(|it| it.service().is_some())
+        {
+            profile.await_repeats = true;
+        }
         // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
         systems::fit_objective(&mut self.question.slo, subjects, groups);
 

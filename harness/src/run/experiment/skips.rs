@@ -6,13 +6,14 @@ use queuebench_queue::Durability;
 
 use super::draft::Draft;
 use super::faults;
+use super::gates::Gates;
 use super::point::{Point, Task};
 use super::request::{Kind, Request};
 use super::servers::{ServerOptions, can_have_replicas, has_own_address};
 use super::usage::{FLAGS, Names, Usage};
 
-/// Returns the subjects that the user chose: by name, in a profile of their own, or by the address of a server.
-pub(super) fn named_subjects(request: &Request, draft: &Draft) -> Vec<String> {
+/// Returns the subjects that the user chose: by name, in a profile of their own, by the address of a server, or in a gate.
+pub(super) fn named_subjects(request: &Request, draft: &Draft, gates: &Gates) -> Vec<String> {
     if request.caller.as_ref().is_some_and(|caller| caller.may_skip) {
         return Vec::new();
     }
@@ -25,7 +26,8 @@ pub(super) fn named_subjects(request: &Request, draft: &Draft) -> Vec<String> {
         let mut servers = subject.backend.server_kinds().iter();
         let has_address =
             has_own_address(subject) || servers.any(|server| request.servers.sources.is_external(*server));
-        if !request.backends.is_empty() || is_in_own_profile || has_address {
+        let is_in_gate = gates.gates.iter().any(|gate| gate.names_subject(&subject.name));
+        if !request.backends.is_empty() || is_in_own_profile || has_address || is_in_gate {
             named.push(subject.name.clone());
         }
     }
@@ -33,7 +35,7 @@ pub(super) fn named_subjects(request: &Request, draft: &Draft) -> Vec<String> {
 }
 
 /// Notes in each point the subjects that cannot do all that it asks, so that the run skips them. Refuses the run if one of
-/// them is `named`.
+/// them is `named`, or if no other is left.
 pub(super) fn leave_out_or_refuse(
     points: &mut [Point],
     named: &[String],
@@ -51,6 +53,11 @@ pub(super) fn leave_out_or_refuse(
                 }));
             }
             point.unable.push((subject.name.clone(), reason));
+        }
+        if !point.unable.is_empty() && point.unable.len() == point.subjects.len() {
+            let reasons =
+                Vec::from_iter(point.unable.iter().map(|(name, reason)| format!("{name}: {reason}")));
+            return Err(Usage::new(format!("no system can run this load; {}", reasons.join("; "))));
         }
     }
     Ok(())
@@ -78,13 +85,8 @@ fn obstacle(
     if has_only_queues && profile.phases.iter().any(|phase| phase.operation.is_some()) {
         return Some("is a queue, and a phase has the `operation` of a store".to_owned());
     }
-    // Alone, one process sends the same load. Beside others, it would have fewer clients than they.
-    let others_have_shards = point.subjects.iter().any(|other| !other.backend.takes_one_shard());
-    if profile.shards > 1 && subject.backend.takes_one_shard() && others_have_shards {
-        return Some(format!(
-            "can be loaded from one process only, and the others get {} shards",
-            profile.shards
-        ));
+    if profile.shards > 1 && subject.backend.takes_one_shard() {
+        return Some(format!("can be loaded from one process only, and not from {} shards", profile.shards));
     }
     if let Some(replicas @ 2..) = servers.replicas
         && !can_have_replicas(subject)

@@ -199,6 +199,10 @@ fn a_named_subject_gets_all_that_is_asked_and_a_built_in_list_skips_the_others()
         ("nats,memory --replicas 3", "memory: cannot have the 3 replicas of --replicas"),
         ("nats,memory --durability power-loss", "no durability but `volatile`"),
         ("nats,memory --shards 2", "memory: can be loaded from one process only"),
+        ("memory --sweep shards=1,2", "memory: can be loaded from one process only"),
+        ("memory --groups 0 --gate end_to_end_p95<1s", "needs consumers"),
+        ("memory --groups 0 --gate received_per_s>5", "needs consumers"),
+        ("memory --groups 0 --slo e2e_p99<1s", "needs consumers"),
         ("nats --faults kill-follower --sweep replicas=1,3", "nats has too few servers"),
     ];
     for (flags, words) in cases {
@@ -213,6 +217,8 @@ fn a_named_subject_gets_all_that_is_asked_and_a_built_in_list_skips_the_others()
     let built_in = resolve("--rate 10 --faults kill-leader").unwrap();
     assert!(matches!(&built_in.points[0].unable[..], [(name, _)] if name == "memory"));
     assert!(!built_in.command.contains("--backends"), "{}", built_in.command);
+    // A gate names a subject too.
+    assert!(refusal("--rate 10 --faults kill-leader --gate memory.*.p95<1s").contains("memory: cannot get"));
 }
 
 #[test]

@@ -54,7 +54,6 @@ pub(crate) fn benchmark_warnings(servers: &Servers, benchmark: &Benchmark) -> Ve
     let Benchmark { request, profile, .. } = benchmark;
     let mut warnings = Vec::new();
     warnings.extend(faults_left_out(servers, request, profile));
-    warnings.extend(one_shard_only(request, profile));
     for replicas in servers.breakable(request) {
         // `shrunk` describes resources of the server that were reduced to fit this machine, such as its heap.
         if let Some(text) = replicas.server().shrunk() {
@@ -131,22 +130,6 @@ fn too_few_cores(servers: &Servers, request: &SubjectRequest) -> Option<Warning>
         )
     };
     Some(Warning::new(WarningCode::TooFewCores, Some(name), text))
-}
-
-/// Warns if the profile asks for several shards, but several processes cannot share the subject.
-fn one_shard_only(request: &SubjectRequest, profile: &Profile) -> Option<Warning> {
-    let shards = profile.shards;
-    if shards <= 1 || !request.backend.takes_one_shard() {
-        return None;
-    }
-    let name = &request.name;
-    let workers =
-        if profile.consumer.is_some() { " Its consumers had the workers of all shards." } else { "" };
-    let text = format!(
-        "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
-         each with all of the profile's producers and consumers.{workers}"
-    );
-    Some(Warning::new(WarningCode::OneShardOnly, Some(name), text))
 }
 
 /// Warns of the profile's faults that cannot hit the subject. A fault can only hit what the run has started.

@@ -112,11 +112,7 @@ async fn run_with_companions(
         // themselves.
         spec.profile.fix_pacing_slack();
     }
-    let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
-    if shards == 1 {
-        // If the profile asked for several shards, the single one gets the consumers' workers of them all.
-        spec.profile.gather_workers();
-    }
+    let shards = pass.profile.shards;
     let scratch = output.folder.join("shards").join(&file_name);
     let load = Load { testbed, request, pass, companions: &companions, name: queue_name, shards, bar, stop };
     let finished = Box::pin(load.run(&mut spec, &scratch)).await;

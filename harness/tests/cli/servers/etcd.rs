@@ -144,7 +144,7 @@ fn a_run_logs_in_over_tls_renews_its_token_and_says_what_it_lacks() {
         (&secure, &files, "begin its address with https://"),
         (&etcd.address, &files, "set ETCDCTL_USER"),
     ] {
-        assert_fails(&run(&dir, at, LIGHT, variables), 1, wanted);
+        assert_fails(&run(&dir, at, LIGHT, variables), 5, wanted);
     }
 
     // The load outlasts a token.

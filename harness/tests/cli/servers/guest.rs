@@ -18,10 +18,10 @@ fn a_guest_of_postgres_does_no_harm() {
     host.conforms("power-loss", "before-ack", "table = 'orders'", false);
     // An empty table may be a queue whose consumers keep up.
     let _jobs = host.create("jobs", &json!({}));
-    assert_fails(&host.run("table = 'jobs'", ""), 1, "would remove the messages that others add to it");
+    assert_fails(&host.run("table = 'jobs'", ""), 5, "would remove the messages that others add to it");
     assert_exit(&host.run("table = 'jobs'", "--allow-harm"), 0);
-    assert_fails(&host.run("", "--topics 40"), 1, "within 75% of `max_connections`");
-    assert_fails(&host.run("", "--replicas 3"), 1, "node-loss needs `synchronous_standby_names`");
+    assert_fails(&host.run("", "--topics 40"), 5, "within 75% of `max_connections`");
+    assert_fails(&host.run("", "--replicas 3"), 5, "node-loss needs `synchronous_standby_names`");
 }
 
 #[test]
@@ -47,9 +47,9 @@ fn a_guest_of_nats_does_no_harm() {
     let _jobs = host.create("jobs", &json!({ "retention": "work-queue" }));
     let jobs = "stream = 'jobs'\nsubject = 'jobs.messages'\nretention = 'work-queue'\namend = true";
     let refused = host.run(jobs, "");
-    assert_fails(&refused, 1, "would remove the messages that others add to it");
-    assert_fails(&refused, 1, "`amend` would change the stream `jobs`");
-    assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 1, "`connections` has no effect");
+    assert_fails(&refused, 5, "would remove the messages that others add to it");
+    assert_fails(&refused, 5, "`amend` would change the stream `jobs`");
+    assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 5, "`connections` has no effect");
 
     let expired = host.load("max_age_ms = 100", BACKLOG, "");
     assert_exit(&expired, 1);
@@ -78,7 +78,7 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
     assert!(subject["trials"][0]["phases"][0]["response_us"]["max"].as_f64() > Some(850_000.0));
 
     let _reader = host.subscribe(&given);
-    assert_fails(&host.run("topic = 'given'", ""), 1, "the readers of the topic `given`: shop");
+    assert_fails(&host.run("topic = 'given'", ""), 5, "the readers of the topic `given`: shop");
     host.sees_a_kafka_group_on_all_its_topics();
 }
 
@@ -112,8 +112,8 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     let findings = host.findings();
     let shown = ["max-length", "`vm_memory_high_watermark`", "`disk_free_limit`"];
     assert!(shown.iter().all(|it| findings.contains(it)), "{findings}");
-    assert_fails(&host.run("exchange = 'bills'", ""), 1, "would take the messages of others");
-    assert_fails(&host.run("", "--replicas 3"), 1, "the cluster has 1");
+    assert_fails(&host.run("exchange = 'bills'", ""), 5, "would take the messages of others");
+    assert_fails(&host.run("", "--replicas 3"), 5, "the cluster has 1");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
 fn a_rabbitmq_with_an_alarm_gets_no_load() {
     let script = r#"echo 'vm_memory_high_watermark.absolute = 1MB' >> "$RABBITMQ_CONFIG_FILE""#;
     let host = Host::start("rabbitmq", ProcessCrash, script);
-    assert_fails(&host.run("", "--allow-harm"), 1, "an alarm blocks all publishers: low on memory");
+    assert_fails(&host.run("", "--allow-harm"), 5, "an alarm blocks all publishers: low on memory");
 }
 
 #[test]
@@ -141,18 +141,18 @@ fn a_guest_of_redis_does_no_harm() {
     host.loads_a_service("--to carts --group shop", "bills");
     let groups = host.tell("XINFO GROUPS orders");
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
-    assert_fails(&host.run("stream = 'orders'\ntrim = true", "--allow-harm"), 1, "would remove");
+    assert_fails(&host.run("stream = 'orders'\ntrim = true", "--allow-harm"), 5, "would remove");
     host.tell("XADD played MAXLEN 0 * payload none");
     assert_fails(
         &host.run("stream = 'played'\ntrim = true", ""),
-        1,
+        5,
         "would remove the messages that others add",
     );
     // The client of a stream that the run creates trims it after a second.
     assert_exit(&host.load("stream = 'played'", "duration = '1500ms'", ""), 0);
     assert!(host.tell("XLEN played").starts_with(":150\r"), "{}", host.tell("XLEN played"));
     host.tell("CONFIG SET maxmemory 100mb maxmemory-policy volatile-lru");
-    assert_fails(&host.run("", ""), 1, "evict the keys of others; --allow-harm");
+    assert_fails(&host.run("", ""), 5, "evict the keys of others; --allow-harm");
 
     // Without `INFO` and `CONFIG`, no run can rule out an eviction, which takes the keys of every database.
     host.tell("ACL SETUSER app on >hunter2 ~qb-* ~played +@all -@dangerous");
@@ -163,7 +163,7 @@ fn a_guest_of_redis_does_no_harm() {
     std::fs::write(host.dir.path().join("cart.json"), "{}").unwrap();
     let load =
         format!("load --at redis={} --to played --group shop --message cart.json --rate 5/s", host.address);
-    assert_fails(&crate::queuebench(host.dir.path(), &crate::words(&load)), 1, "allow INFO");
+    assert_fails(&crate::queuebench(host.dir.path(), &crate::words(&load)), 5, "allow INFO");
     assert_fails(
         &host.run(&format!("at = '{}'", host.address), "--durability power-loss --allow-harm"),
         0,

@@ -171,7 +171,7 @@ impl Host {
             // The owner's own client must not be the one that trims.
             queue.close(PATIENCE).await.expect("it closes");
         });
-        assert_fails(&self.run(orders, ""), 1, if may_share { "--allow-harm" } else { "would remove" });
+        assert_fails(&self.run(orders, ""), 5, if may_share { "--allow-harm" } else { "would remove" });
         assert_fails(&self.run(orders, "--allow-harm"), i32::from(!may_share), "`orders`");
         if may_share {
             assert_eq!(self.subject()["trials"][0]["delivery"]["stray"], 0, "the run read the old message");

@@ -18,9 +18,9 @@ fn a_load_is_refused_or_stopped_before_it_fills_a_redis() {
         findings.contains("of 8.0 MiB in use (`maxmemory`)") && findings.contains("`maxclients`"),
         "{findings}"
     );
-    assert_fails(&host.run("", "--topics 40"), 1, "within 75% of `maxclients`");
+    assert_fails(&host.run("", "--topics 40"), 5, "within 75% of `maxclients`");
     let backlog = host.load("", "duration = '2s'\nconsumers = 'absent'", "--payload 64KiB");
-    assert_fails(&backlog, 1, "MiB of memory, and has room for");
+    assert_fails(&backlog, 5, "MiB of memory, and has room for");
     assert!(!host.tell("INFO commandstats").contains("cmdstat_xgroup"), "a refused load has opened a stream");
 
     let stopped = host.load("", "duration = '20s'", &format!("{HEAVY} --trials 2 --shards 2"));
@@ -55,9 +55,9 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
     let host = Host::start("nats", ProcessCrash, script);
     let findings = host.findings();
     assert!(findings.contains("of 8.0 MiB in use (`max_file_store`)"), "{findings}");
-    assert_fails(&host.load("", "duration = '2s'", HEAVY), 1, "needs at least 25 MiB of storage");
+    assert_fails(&host.load("", "duration = '2s'", HEAVY), 5, "needs at least 25 MiB of storage");
 
-    assert_fails(&host.run("max_bytes = 8000000", ""), 1, "streams reserve 7.6 MiB");
+    assert_fails(&host.run("max_bytes = 8000000", ""), 5, "streams reserve 7.6 MiB");
     let _orders = host.create("orders", &serde_json::json!({ "max_bytes": 500_000 }));
     let orders = "stream = 'orders'\nsubject = 'orders.messages'\nmax_bytes = 500000";
     let shared = host.load(orders, "duration = '2s'", "--payload 16KiB");

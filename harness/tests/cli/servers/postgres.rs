@@ -56,7 +56,7 @@ fn every_variant_delays_retries_and_dead_letters() {
 #[ignore = "needs PostgreSQL"]
 fn pgmq_is_not_installed_into_a_given_server() {
     let host = Host::start("postgres", Durability::PowerLoss, "");
-    assert_fails(&host.run("kind = 'pgmq'", ""), 1, "CREATE EXTENSION pgmq");
+    assert_fails(&host.run("kind = 'pgmq'", ""), 5, "CREATE EXTENSION pgmq");
     assert_fails(&host.run("groups = 2", ""), 2, "`workload.groups`");
 }
 

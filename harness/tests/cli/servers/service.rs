@@ -63,7 +63,7 @@ impl Host {
     /// A name in `flags` gives the error `wanted` once, and no report.
     pub(super) fn refuses_name(&self, flags: &str, wanted: &str) {
         let run = self.load_service(&format!("{flags} --rate 10/s --duration 1s"));
-        assert_fails(&run, 1, wanted);
+        assert_fails(&run, 2, wanted);
         let errors = words(&text(&run.stderr)).join(" ");
         assert_eq!((errors.matches(wanted).count(), text(&run.stdout).as_str()), (1, ""), "{errors}");
     }
@@ -76,9 +76,11 @@ impl Host {
     pub(super) fn loads_a_service(&self, input: &str, results: &str) {
         let service = self.serve(Duration::ZERO, 10);
         let load = format!("{input} --rate 20/s --duration 1s");
-        let with_results =
-            self.load_service(&format!("{load} --results {results} --match body.cart --timeout 3s"));
+        let with_results = self.load_service(&format!(
+            "{load} --results {results} --match body.cart --timeout 3s --gate kept_up==1"
+        ));
         assert_exit(&with_results, 4);
+        assert_eq!(record(self.dir.path())["gates"][0]["holds"], false);
         assert!(
             text(&with_results.stdout).contains("gave no result for 2 of 20"),
             "{}",

@@ -232,22 +232,22 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
     owner.queue("log", &json!({ "x-queue-type": "stream" }));
     let results = "--to carts --match body --timeout 1s --results";
     for broker in [plain, managed] {
-        assert_fails(&broker.load(&format!("{results} events")), 1, "its alternate exchange `rest`");
-        assert_fails(&broker.load(&format!("{results} amq.direct")), 1, "give --results-key");
-        assert_fails(&broker.load("--to log --group log"), 1, "give --results alone");
+        assert_fails(&broker.load(&format!("{results} events")), 5, "its alternate exchange `rest`");
+        assert_fails(&broker.load(&format!("{results} amq.direct")), 5, "give --results-key");
+        assert_fails(&broker.load("--to log --group log"), 5, "give --results alone");
     }
-    assert_fails(&managed.load(&format!("{results} by-policy")), 1, "its alternate exchange `rest`");
+    assert_fails(&managed.load(&format!("{results} by-policy")), 5, "its alternate exchange `rest`");
     // AMQP shows neither the policy nor the bindings.
-    assert_fails(&plain.load(&format!("{results} by-policy")), 1, "add `?management=");
-    assert_fails(&plain.load(&format!("{results} events --results-key bill.new")), 1, "add `?management=");
+    assert_fails(&plain.load(&format!("{results} by-policy")), 5, "add `?management=");
+    assert_fails(&plain.load(&format!("{results} events --results-key bill.new")), 5, "add `?management=");
     assert_fails(
         &plain.load("--to carts --group carts --dead-letters by-policy"),
-        1,
+        5,
         "give --dead-letters its queue",
     );
     owner.bind("events", "q/log", "bill.*");
     let uncovered = managed.load(&format!("{results} events --results-key refund.new"));
-    assert_fails(&uncovered, 1, "a key that a queue is bound with (its bindings have `bill.*`)");
+    assert_fails(&uncovered, 5, "a key that a queue is bound with (its bindings have `bill.*`)");
     let mut carts = plain.watch(&named("carts"), "carts");
     assert_eq!(plain.wait(carts.look()).expect("it answers").lag, Some(0));
 
@@ -257,8 +257,8 @@ fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_
     owner.request("PUT", "permissions/%2F/app", &rights);
     let server = plain.address.rsplit(['@', '/']).find(|part| part.contains(':')).expect("a host and a port");
     let app = plain.as_app(&format!("amqp://app:hunter2@{server}"));
-    assert_fails(&app.load("--to log --group log"), 1, "give --results alone");
-    assert_fails(&app.load(&format!("{results} amq.direct")), 1, "back to their publisher");
+    assert_fails(&app.load("--to log --group log"), 5, "give --results alone");
+    assert_fails(&app.load(&format!("{results} amq.direct")), 5, "back to their publisher");
     let blind = app.read(named("amq.direct"), &named("carts"));
     assert!(app.finish(blind).2.contains("a direct one needs --results-key"));
 
@@ -290,13 +290,13 @@ fn counts_dead_letters_below_limits(owner: &Owner, plain: &Broker<'_>, managed: 
     owner.queue("failed", &json!({ "x-max-length": 3 }));
     plain.send(&named("failed"), "", 1);
     let load = "--to carts --group carts --dead-letters failed";
-    assert_fails(&plain.load(load), 1, "a policy may limit it");
+    assert_fails(&plain.load(load), 5, "a policy may limit it");
     let quiet = managed.read(dead_letters("failed"), &named("carts"));
     assert_eq!(managed.finish(quiet).2, "none");
     let filled = managed.read(dead_letters("failed"), &named("carts"));
     plain.send(&named("failed"), "", 5);
     assert!(managed.finish(filled).2.contains("at its length limit of 3"));
-    assert_fails(&managed.load(load), 1, "at its length limit of 3");
+    assert_fails(&managed.load(load), 5, "at its length limit of 3");
 
     // A stage may drop messages too. But in one that nobody reads, a TTL only delays them.
     for (name, arguments, wanted) in [
@@ -397,7 +397,7 @@ fn pushes_nothing_out(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
     let five = Load { to: "capped".to_owned(), messages: 5, ..Load::default() };
     assert_eq!(hazards(plain, &five), "");
     plain.send(&named("capped"), "", 3);
-    assert_fails(&plain.load("--to capped --group capped"), 1, "3 unread ones and room for 4 more");
+    assert_fails(&plain.load("--to capped --group capped"), 5, "3 unread ones and room for 4 more");
 
     owner.queue("firm", &json!({ "x-max-length": 6, "x-overflow": "reject-publish" }));
     assert!(hazards(plain, &Load { to: "firm".to_owned(), ..five.clone() }).contains("room for 4 more"));

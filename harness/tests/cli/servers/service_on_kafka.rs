@@ -293,9 +293,9 @@ impl Kafka<'_> {
 
         let flags = "--to latest --group reader --rate 20/s --duration 1s";
         let with_ids = self.0.load_service(&format!("{flags} --key {{{{body.cart}}}}"));
-        crate::assert_fails(&with_ids, 1, "`retention.bytes` of 1000. It has 3 unread");
+        crate::assert_fails(&with_ids, 5, "`retention.bytes` of 1000. It has 3 unread");
         assert!(!crate::text(&with_ids.stderr).contains("is compacted"));
-        crate::assert_fails(&self.0.load_service(&format!("{flags} --key alice")), 1, "is compacted");
+        crate::assert_fails(&self.0.load_service(&format!("{flags} --key alice")), 5, "is compacted");
     }
 
     fn refuses_groups_without_offsets(&self) {

@@ -6,7 +6,7 @@ use async_nats::{Client, HeaderMap};
 use futures_util::StreamExt as _;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::{Message, MessageId};
-use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Load, Results, Sight};
+use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Load, Results, Role, Sight};
 use queuebench_queue::{Durability, Outcome, Producer, QueueConfig, QueueError};
 use serde_json::{Value, json};
 
@@ -199,6 +199,12 @@ impl Nats {
         ] {
             let cause = cause(read(config, &named("least"), subject).await.finish(&mut Vec::new()).await);
             assert!(cause.contains(wanted) && cause.is_empty() == wanted.is_empty(), "{subject}: {cause}");
+        }
+        for (subject, is_absent) in [("done", false), ("doen", true)] {
+            let from = Destination { role: Role::DeadLetters, ..named(subject) };
+            let mut letters = service::read(&self.config, &from).await.expect("it is read");
+            assert_eq!(letters.finish(&mut Vec::new()).await, None);
+            assert_eq!(letters.is_absent(), is_absent, "{subject}");
         }
     }
 

@@ -143,6 +143,33 @@ fn results_hide_neither_a_stage_nor_a_mistyped_stream_of_dead_letters() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_result_clears_no_dead_letter_of_unknown_origin_and_no_late_repeat() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let address = host.server.address().to_owned();
+    let _service = host.serve_with(Duration::ZERO, move |_, body| {
+        exchange(&address, "XADD carts-dlt * payload broken\r\nQUIT\r\n");
+        let address = address.clone();
+        let repeat = format!("XADD bills * payload '{body}'\r\nQUIT\r\n");
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(1_500));
+            exchange(&address, &repeat);
+        });
+        vec![body]
+    });
+    let load = "--to carts --group shop --results bills --match body.cart --rate 10/s --duration 100ms";
+    for (flags, code, wanted) in [
+        ("", 0, "`carts-dlt` grew during the load"),
+        ("--timeout 1s --dead-letters carts-dlt", 1, "`carts-dlt` got 1 dead letter without an id"),
+        ("--timeout 3s --gate duplicated==0", 3, "1 repeated"),
+    ] {
+        let run = host.load_service(&format!("{load} {flags}"));
+        assert_exit(&run, code);
+        assert!(words(&text(&run.stdout)).join(" ").contains(wanted), "{}", text(&run.stdout));
+    }
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn dead_letters_are_read_until_the_timeout_and_a_gap_there_is_no_pass() {
     let host = Host::start("redis", ProcessCrash, "");
     let address = host.server.address().to_owned();

@@ -16,7 +16,7 @@ const SAME_MEMORY: f64 = 0.05;
 /// Two unrelated profiles differ in dozens of keys.
 const KEYS_NAMED_MAX: usize = 6;
 /// Profile keys that do not affect the load.
-const NON_LOAD_KEYS: [&str; 14] = [
+const NON_LOAD_KEYS: [&str; 15] = [
     "differences",
     // `put_contents_for_paths` brings the hashes into a comparison, where both records have them.
     "input",
@@ -29,6 +29,7 @@ const NON_LOAD_KEYS: [&str; 14] = [
     "gates",
     "window",
     "drain_deadline",
+    "await_repeats",
     "judge_growth",
     // A warning names a baseline that was paced otherwise, also where neither profile has this key.
     "pacing_slack",

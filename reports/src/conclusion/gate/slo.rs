@@ -36,6 +36,11 @@ impl Slo {
         Self::new(&self.text, self.metric.for_operations(), self.operator, self.limit)
     }
 
+    /// Whether it asks for a figure of consumers by name. A bare `p95` also fits a load that only publishes.
+    pub fn needs_consumers(&self) -> bool {
+        super::names_consumers(&self.text, self.metric)
+    }
+
     /// The limit, in the record's unit.
     pub fn limit(&self) -> f64 {
         self.limit

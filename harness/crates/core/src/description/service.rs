@@ -157,9 +157,10 @@ impl ServiceConfig {
         self.dead_letters.as_deref().filter(|name| *name != NONE)
     }
 
-    /// How long a trial goes on after its last message is done, since that may yet become a dead letter.
-    pub fn wait_for_dead_letters(&self) -> Duration {
-        if self.dead_letters().is_some() { self.timeout.0 } else { Duration::ZERO }
+    /// How long a trial goes on after its last message is done, since that may yet become a dead letter, or get a second result.
+    pub fn wait_after_last_message(&self, profile: &Profile) -> Duration {
+        let awaits_repeats = profile.await_repeats && self.results.is_some();
+        if self.dead_letters().is_some() || awaits_repeats { self.timeout.0 } else { Duration::ZERO }
     }
 
     /// Whether the user has said both where retries go and where dead letters go, be that nowhere.

@@ -132,20 +132,6 @@ impl Profile {
         Some(workers / seconds_per_message)
     }
 
-    /// Reduces the profile to one shard, whose consumers get the concurrency and prefetch of all shards together. This
-    /// is for a subject that only one process can load. Does nothing without a table `[consumer]`.
-    pub fn gather_workers(&mut self) {
-        let Some(consumer) = &mut self.consumer else { return };
-        if self.shards <= 1 {
-            return;
-        }
-        let shards = u32::from(self.shards);
-        // The default prefetch follows from the concurrency, so it is read before that changes.
-        consumer.prefetch = Some(consumer.prefetch().saturating_mul(shards).min(PREFETCH_MAX));
-        consumer.concurrency = consumer.concurrency.saturating_mul(shards).min(PREFETCH_MAX);
-        self.shards = 1;
-    }
-
     /// Removes the faults and the consumers' events. Their times refer to the profile's phases, so a caller that
     /// replaces the phases must drop them.
     pub fn clear_timeline(&mut self) {

@@ -48,6 +48,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         workload,
         consumer: None,
         phases: Vec::new(),
+        await_repeats: false,
         judge_growth: false,
         gates: Vec::new(),
         users: Vec::new(),

@@ -165,7 +165,7 @@ fn stored_profiles_keep_their_keys_in_order() {
     assert_eq!(
         names::<Profile>().unwrap().join(" "),
         "name description differences hold_highest_rate trials budget warm_up shards pacing pacing_slack \
-         pacing_slack_above stop_when_behind window drain_deadline workload consumer phase judge_growth gates user \
+         pacing_slack_above stop_when_behind window drain_deadline await_repeats workload consumer phase judge_growth gates user \
          fault subjects input"
     );
     assert_eq!(

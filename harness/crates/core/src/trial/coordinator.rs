@@ -334,7 +334,7 @@ impl Coordinator<'_> {
             holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
         }
         // This is no part of the drain, so it takes no time from a service that is done just before the deadline.
-        let lingering = self.topics[0].receivers().time_to_linger();
+        let lingering = self.topics[0].receivers().time_to_linger(&self.config.profile);
         if doubt.is_none() && !lingering.is_zero() {
             tokio::time::sleep(lingering).await;
         }

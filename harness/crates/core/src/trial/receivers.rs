@@ -45,7 +45,7 @@ pub(crate) trait Receivers: Send + Sync {
     }
 
     /// Returns how much longer the trial must watch after a complete drain, since a message that is done may yet fail.
-    fn time_to_linger(&self) -> Duration {
+    fn time_to_linger(&self, _profile: &Profile) -> Duration {
         Duration::ZERO
     }
 
@@ -155,8 +155,8 @@ impl Receivers for Service {
         Some(&self.notices)
     }
 
-    fn time_to_linger(&self) -> Duration {
-        self.config.wait_for_dead_letters().saturating_sub(self.under_way.quiet_time(clock::now()))
+    fn time_to_linger(&self, profile: &Profile) -> Duration {
+        self.config.wait_after_last_message(profile).saturating_sub(self.under_way.quiet_time(clock::now()))
     }
 
     fn add_seen(&self, seen: Seen, trial: &mut Trial, profile: &Profile) {
