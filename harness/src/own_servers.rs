@@ -2,14 +2,15 @@
 
 #[cfg(not(feature = "servers"))]
 pub(crate) mod absent;
-#[cfg(feature = "pipeline")]
+#[cfg(feature = "servers")]
 mod pipeline;
 
 #[cfg(not(feature = "servers"))]
-pub(crate) use absent::{Unread as ClusterArgs, Unread as KvArgs, refuse as clusternode, refuse as kvnode};
-#[cfg(not(feature = "pipeline"))]
-pub(crate) use absent::{Unread as Serve, refuse as serve};
-#[cfg(feature = "pipeline")]
+pub(crate) use absent::{
+    Unread as ClusterArgs, Unread as KvArgs, Unread as Serve, refuse as clusternode, refuse as kvnode,
+    refuse as serve,
+};
+#[cfg(feature = "servers")]
 pub(crate) use pipeline::{Serve, serve};
 #[cfg(feature = "servers")]
 pub(crate) use queuebench_cluster::program::{Args as ClusterArgs, run as clusternode};
@@ -25,12 +26,9 @@ pub(crate) const NOT_BUILT: &str = "this program was built without the feature `
 /// Fails if this build lacks the servers of one of `backends`.
 pub(crate) fn require(backends: impl IntoIterator<Item = Backend>) -> anyhow::Result<()> {
     for backend in backends {
-        let is_built = match backend {
-            _ if backend.queue_of_pipeline().is_some() => cfg!(feature = "pipeline"),
-            Backend::Kv | Backend::Cluster => cfg!(feature = "servers"),
-            _ => true,
-        };
-        anyhow::ensure!(is_built, "{backend}: {NOT_BUILT}");
+        let is_ours =
+            backend.queue_of_pipeline().is_some() || matches!(backend, Backend::Kv | Backend::Cluster);
+        anyhow::ensure!(cfg!(feature = "servers") || !is_ours, "{backend}: {NOT_BUILT}");
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(super) fn changed_defaults(config: &Value) -> Vec<String> {
     changed
 }
 
-#[cfg(all(test, feature = "servers", feature = "pipeline"))]
+#[cfg(all(test, feature = "servers"))]
 mod tests {
     use queuebench_pipeline::config::ProcessorConfig;
     use queuebench_stores::cluster::ClusterConfig;

@@ -98,7 +98,9 @@ impl ClientKind {
     #[allow(dead_code, reason = "a build may have no such backend")]
     pub(crate) fn expect_in_build(self, backend: &'static str) -> Result<(), QueueError> {
         if self == Self::Stock && !cfg!(feature = "stock-clients") {
-            let reason = "`stock` needs a build with the feature `stock-clients`".to_owned();
+            let reason =
+                "`stock` needs a build with the feature `stock-clients`, like that of `cargo queuebench`"
+                    .to_owned();
             return Err(QueueError::Setting { backend, setting: "client", reason });
         }
         Ok(())
