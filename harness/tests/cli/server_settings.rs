@@ -39,5 +39,5 @@ fn a_file_and_a_swept_setting_reach_the_server_and_a_misspelt_key_is_an_error() 
     assert!(files_with(&runs, "hunter2").is_empty());
 
     std::fs::write(dir.path().join("team.conf"), "max_conections: 5").unwrap();
-    assert_fails(&run("--allow-programs"), 1, "max_conections");
+    assert_fails(&run("--allow-programs"), 5, "max_conections");
 }

@@ -198,9 +198,10 @@ fn another_host_removes_the_topic_of_one_that_died() {
 }
 
 #[test]
-#[ignore = "needs sshd"]
+#[ignore = "needs NATS and sshd"]
 fn another_version_a_missing_program_and_a_cut_stream_are_named() {
     let hosts = Hosts::start(&light_load("100ms"));
+    let nats = Nats::start();
     for (program, wanted) in [
         ("echo 'queuebench agent 0.0.1 (protocol 1)'", "it has version 0.0.1"),
         ("no-such-program", "no-such-program: command not found"),
@@ -210,7 +211,7 @@ fn another_version_a_missing_program_and_a_cut_stream_are_named() {
         ),
     ] {
         hosts.set_program(program);
-        assert_fails(&hosts.run("compare queues --backends null --profile quick.toml"), 1, wanted);
+        assert_fails(&hosts.run(&compare(&nats)), 1, wanted);
     }
 }
 

@@ -172,7 +172,7 @@ impl Host {
             queue.close(PATIENCE).await.expect("it closes");
         });
         assert_fails(&self.run(orders, ""), 5, if may_share { "--allow-harm" } else { "would remove" });
-        assert_fails(&self.run(orders, "--allow-harm"), i32::from(!may_share), "`orders`");
+        assert_fails(&self.run(orders, "--allow-harm"), if may_share { 0 } else { 5 }, "`orders`");
         if may_share {
             assert_eq!(self.subject()["trials"][0]["delivery"]["stray"], 0, "the run read the old message");
         }

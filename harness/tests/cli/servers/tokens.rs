@@ -8,10 +8,10 @@ use serde_json::json;
 use super::host::{Host, free_port};
 use crate::{assert_exit, assert_fails, command, files_with, record, text, words};
 
-/// Prints a token that lasts for four seconds. Kafka's own validator for tests wants no signature.
+/// Prints a token that lasts for six seconds, which leaves a busy broker some for a log-in. Kafka's own validator for tests wants no signature.
 const PRINT_TOKEN: &str = r#"part() { printf %s "$1" | base64 | tr -d '=\n' | tr /+ _-; }
 now=$(date +%s)
-echo "$(part '{"alg":"none"}').$(part "{\"sub\":\"bench\",\"iat\":$((now - 1)),\"exp\":$((now + 4))}")."
+echo "$(part '{"alg":"none"}').$(part "{\"sub\":\"bench\",\"iat\":$((now - 1)),\"exp\":$((now + 6))}")."
 "#;
 /// How each of those tokens begins.
 const TOKEN_START: &str = "eyJhbGciOiJub25lIn0";
