@@ -159,8 +159,10 @@ impl Concluded {
         let mut judged: Vec<(&String, KeepingUp)> =
             phases.iter().filter_map(|phase| Some((phase, subject.row(phase).keeping_up?))).collect();
         judged.first()?;
+        // A pause has no load to keep up with.
+        let with_load = phases.iter().filter(|phase| !self.run.only_consumes_in(phase));
         let has_kept_all =
-            judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
+            judged.len() >= with_load.count() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
         // An unmeasured phase after the warm-up is part of the load too, and its backlog carries over.
         let planned = &self.run.profile.phases;
         let after_warm_up = planned.iter().skip_while(|phase| !phase.is_measured);

@@ -113,6 +113,28 @@ const CARTS: &str = "--to carts --group shop";
 
 #[test]
 #[ignore = "needs Redis"]
+fn long_check_a_slow_message_in_a_pause_is_no_outage() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let _service = host.serve_with(Duration::ZERO, |number, body| {
+        if number == 80 {
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        vec![body]
+    });
+    let phase =
+        |name, rate| format!("{{ name = '{name}', model = 'open', rate = '{rate}/s', duration = '4s' }}");
+    let phases = [phase("before", 20), phase("pause", 0), phase("after", 20)].join(", ");
+    let profile = format!("name = 'pause'\nworkload.payload = '64B'\nphase = [{phases}]");
+    std::fs::write(host.dir.path().join("pause.toml"), profile).expect("the file is written");
+    let run = host.load_service(
+        "--to carts --results bills --match body.cart --profile pause.toml --trials 1 --gate unavailable<1s",
+    );
+    assert_exit(&run, 0);
+    assert!(text(&run.stdout).contains(" keeps up with "), "{}", text(&run.stdout));
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn three_shards_count_a_services_messages_and_missing_results_once() {
     let host = Host::start("redis", ProcessCrash, "");
     let service = host.serve(Duration::ZERO, 10);

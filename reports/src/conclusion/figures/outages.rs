@@ -30,8 +30,10 @@ impl Observed<'_> {
         let waits = if is_read { phase.end_to_end_us } else { phase.response_us };
         let longest_wait_s = (waits.max - waits.min) / 1e6;
         let failing_s = (failures.share() * phase.length_s()).max(self.missing_in_a_row_s());
-        // Without a long wait or many failures, nothing was silent for long.
-        if longest_wait_s >= LASTING_S || failing_s >= LASTING_S || parts::most_failing(phase).is_some() {
+        // Without a long wait or many failures, nothing was silent for long. But a service's shortest wait may still be that
+        // of a backlog.
+        let has_waited = longest_wait_s >= LASTING_S || trial.service.is_some() && phase.silence.is_some();
+        if has_waited || failing_s >= LASTING_S || parts::most_failing(phase).is_some() {
             let silent_s = phase
                 .silence
                 .map_or_else(|| idle_s(phase, is_read, longest_wait_s), |silence| silence.suspect_s);

@@ -25,7 +25,7 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
 }
 
 fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, String)> {
-    let Carried { subject, outcome, backlog, .. } = carried;
+    let Carried { subject, outcome, largest_lag, .. } = carried;
     let Service { figures, hides_work, length_needed_s, .. } = run.about(subject).service.as_ref()?;
     let hides_work = *hides_work;
     let name = &subject.name;
@@ -90,16 +90,12 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
     };
     let group = figures.group.as_ref();
     let at_least = if group.is_some_and(|group| group.is_lag_unknown) { "at least " } else { "" };
-    match group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
-        Some(0) if hides_work => {
+    match group.map_or(*largest_lag, |group| group.largest_lag) {
+        0 if hides_work => {
             clauses.push("its queue was always empty: it takes messages at once, or gets none".to_owned())
         }
         _ if !figures.shows_progress() => {}
-        Some(lag) => clauses.extend([format!("its largest lag is {at_least}{}", messages(lag)), end]),
-        None if *outcome == LoadOutcome::KeptUp => {
-            clauses.extend(["it has no lag to speak of".to_owned(), end])
-        }
-        None => clauses.push(end),
+        lag => clauses.extend([format!("its largest lag is {at_least}{}", messages(lag)), end]),
     }
     let mut lag = Clause::join(&Vec::from_iter(clauses.into_iter().map(Clause::whole)));
     // These are medians, which hide a single trial that never caught up.

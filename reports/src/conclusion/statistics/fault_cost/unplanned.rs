@@ -7,8 +7,8 @@ use queuebench_model::{Model, OutageWatch, Side, Silence, Trial, UnplannedOutage
 
 use super::outage::{Away, Gaps, PartGaps, side_of};
 use super::{
-    BRIEF_S, Bin, CALM_S, Effect, Episode, LASTING_S, Load, Period, Usual, bins, joined, length, load_around,
-    seconds,
+    BRIEF_S, Bin, CALM_S, Effect, Episode, LASTING_S, LULL_SPACINGS, Load, Period, Usual, bins, joined,
+    length, load_around, seconds,
 };
 use crate::text::bounds;
 
@@ -17,6 +17,8 @@ use crate::text::bounds;
 const SERVINGS_MIN: usize = 5;
 /// Two moments differ if they are so far apart.
 const SERVINGS_APART_S: f64 = 0.008;
+/// Fewer waiting messages may all be slow by themselves. A bin counts as one.
+const WAITING_MIN: usize = 5;
 /// A subject works in steps if over this share of the earlier load became due within gaps that compare with this one.
 const IN_STEPS_SHARE: f64 = 0.6;
 /// Such a gap has at least this share of its length.
@@ -224,7 +226,22 @@ impl History<'_> {
     fn explains(&self, gap: Period) -> bool {
         // One late message is no outage.
         let is_sparse = length(&gap) < 2.0 * self.sparseness * self.load.spacing_s(&episode(gap));
-        is_sparse || self.waits_for_its_turn(gap) || self.has_worked_out_of_order(gap)
+        is_sparse
+            || self.waits_for_stragglers(gap)
+            || self.waits_for_its_turn(gap)
+            || self.has_worked_out_of_order(gap)
+    }
+
+    /// While the load pauses, a few slow messages are all that there is to finish.
+    fn waits_for_stragglers(&self, gap: Period) -> bool {
+        let has_paused = length(&gap) > LULL_SPACINGS * self.load.spacing_s(&episode(gap))
+            && self.load.due_within(gap).len() < WAITING_MIN;
+        if self.side != Side::Delivering || !has_paused {
+            return false;
+        }
+        let earlier = self.load.due_within([0.0, gap[1] - BRIEF_S]).iter().rev().take(BINS_AROUND);
+        let has_waited = |bin: &&Bin<'_>| self.served_at_s(bin).is_none_or(|at_s| at_s > gap[1] - BRIEF_S);
+        earlier.filter(has_waited).count() < WAITING_MIN
     }
 
     /// A group's position stands still behind one slow message. Its lag then shows that it finished the later ones.
@@ -274,9 +291,9 @@ impl History<'_> {
         samples.clone().filter(is_in_step).count() as f64 > IN_STEPS_SHARE * samples.count() as f64
     }
 
-    /// An earlier load that is shorter than the gap cannot show such steps, so the later load decides.
+    /// An earlier load that is less than half as long as the gap cannot show such steps, so the later load decides.
     fn goes_on_in_steps(&self, earlier: &[Bin<'_>], gap: Period) -> bool {
-        let is_early = earlier.first().is_none_or(|first| gap[0] - first.first_s < length(&gap));
+        let is_early = earlier.first().is_none_or(|first| gap[0] - first.first_s < length(&gap) / 2.0);
         is_early && self.works_in_steps(self.load.due_within([gap[1], f64::INFINITY]), gap)
     }
 
@@ -285,6 +302,14 @@ impl History<'_> {
         let has_rivals = self.part.part.partition.is_some() || self.shards > 1;
         let old = self.load.due_within([0.0, gap[0] - COMPARABLE_SHARE * length(&gap)]);
         has_rivals && old.iter().rev().take(SAMPLES).any(|bin| self.served_at_s(bin) > Some(gap[0]))
+    }
+
+    /// A subject with little room to spare works its backlog off so slowly that only the time after the gap shows it.
+    fn catches_up_after(&self, gap: Period) -> bool {
+        let later = self.load.due_within([gap[0], gap[1] + 2.0 * length(&gap)]);
+        let delays_s = later.iter().filter_map(|bin| self.delay_s(bin));
+        let in_backlog_s = Vec::from_iter(delays_s.take_while(|delay_s| *delay_s > length(&gap) / 2.0));
+        in_backlog_s.first() > in_backlog_s.last() && drifts(&in_backlog_s, DRIFT_SHARE * length(&gap))
     }
 
     /// When all work suddenly takes 2 s, nothing is finished for that long. After an outage, the delays fall again.
@@ -296,6 +321,7 @@ impl History<'_> {
             later.last().is_some_and(|last| last.last_s - gap[0] > 3.0 * SAME_DELAY_SHARE * length(&gap));
         spans_time
             && !drifts(&delays_s, DRIFT_SHARE * length(&gap))
+            && !self.catches_up_after(gap)
             && *first_s >= length(&gap) - BRIEF_S / 2.0
             && delays_s.iter().all(|delay_s| (delay_s - first_s).abs() <= SAME_DELAY_SHARE * length(&gap))
     }

@@ -81,6 +81,8 @@ fn short_stalls_add_up_against_a_limit_however_much_of_the_load_they_cover() {
         (stalls(5.0, 2.0, 5.0), "✗ unavailable < 10s:"),
         // After a few of these, the search takes them for the service's way of working.
         (stalls(3.0, 2.5, 2.7), "✗ unavailable < 10s is inconclusive"),
+        // The prompt start shows that it does not work in steps.
+        (stalls(2.0, 3.0, 3.2), "✗ unavailable < 10s"),
         // Nobody can tell these from a transaction every 3 s.
         (stalls(0.0, 3.0, 3.0), "? unavailable < 10s is inconclusive"),
     ] {
@@ -96,6 +98,8 @@ fn a_standstill_passes_no_limit_however_slowly_the_service_catches_up() {
         (0.046, &[100][..], "✗ unavailable < 10s:"),
         (0.054, &[100], "✗ unavailable < 10s:"),
         (0.05, &[100], "✗ unavailable < 10s is inconclusive"),
+        // From the start, this looks almost like a steady delay.
+        (0.048, &[0], "✗ unavailable < 10s"),
         // It reaches these only after the load.
         (0.06, &[700, 750], "✗ unavailable < 10s is inconclusive"),
     ] {
