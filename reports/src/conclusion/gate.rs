@@ -244,7 +244,7 @@ impl Gate {
 /// Whether the `text` of a limit names its metric as one of the consumers.
 fn names_consumers(text: &str, metric: Metric) -> bool {
     let text = text.to_lowercase().replace(['-', ' '], "_");
-    metric == Metric::Received
+    matches!(metric, Metric::Received | Metric::Lag)
         || metric.is_end_to_end() && (text.contains("end_to_end") || text.contains("e2e"))
 }
 

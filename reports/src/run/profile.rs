@@ -20,6 +20,8 @@ pub struct Profile {
     pub(crate) consumer_groups: u64,
     /// Whether nobody reads until the load is over.
     pub(crate) only_publishes: bool,
+    /// Whether a service's results were read on after the last one.
+    pub(crate) awaits_repeats: bool,
     /// Whether it asks for the highest rate, whatever rate its phases have.
     pub(crate) searches: bool,
     /// What its import could not keep of the file.
@@ -175,6 +177,7 @@ impl From<Value> for Profile {
                 .unwrap_or(1)
                 .max(1),
             only_publishes,
+            awaits_repeats: profile["await_repeats"] == true,
             searches: !profile["hold_highest_rate"].is_null(),
             differences: read("differences", &profile["differences"], &mut unreadable).unwrap_or_default(),
             consumers_compete: is_several(&profile["workload"]["consumers"])

@@ -200,11 +200,18 @@ impl Nats {
             let cause = cause(read(config, &named("least"), subject).await.finish(&mut Vec::new()).await);
             assert!(cause.contains(wanted) && cause.is_empty() == wanted.is_empty(), "{subject}: {cause}");
         }
-        for (subject, is_absent) in [("done", false), ("doen", true)] {
-            let from = Destination { role: Role::DeadLetters, ..named(subject) };
+        self.stream("DEAD", json!({ "subjects": ["carts.dlq"] })).await;
+        self.result("carts.dlq", None, "order".to_owned()).await;
+        for (input, subject, wanted) in [
+            ("carts", "carts.dlq", ""),
+            ("mails", "mails.dlq", ""),
+            ("carts", "carts.dql", "`carts.dlq` has had messages"),
+        ] {
+            let from =
+                Destination { role: Role::DeadLetters, input_name: Some(input.to_owned()), ..named(subject) };
             let mut letters = service::read(&self.config, &from).await.expect("it is read");
-            assert_eq!(letters.finish(&mut Vec::new()).await, None);
-            assert_eq!(letters.is_absent(), is_absent, "{subject}");
+            let cause = cause(letters.finish(&mut Vec::new()).await);
+            assert!(cause.contains(wanted) && cause.is_empty() == wanted.is_empty(), "{subject}: {cause}");
         }
     }
 
@@ -374,7 +381,7 @@ fn long_check_a_service_is_loaded_through_a_leaf_node() {
 
     let load =
         "--to carts.messages --group shop --results bills.messages --match body --rate 10/s --duration 1s";
-    crate::assert_fails(&leaf.load_service(load), 1, "like `?domain=hub`");
+    crate::assert_fails(&leaf.load_service(load), 2, "like `?domain=hub`");
     leaf.address += "?domain=hub";
     crate::assert_exit(&leaf.load_service(load), 0);
 }

@@ -129,11 +129,13 @@ fn results_hide_neither_a_stage_nor_a_mistyped_stream_of_dead_letters() {
         );
         vec![body]
     });
-    let load =
-        "--to carts --group shop --results bills --match body.cart --rate 10/s --duration 100ms --timeout 1s";
+    let load = "--to carts --results bills --match body.cart --rate 10/s --duration 100ms --timeout 1s";
     for (flags, cause) in [
-        ("--then carts-retry --drain-deadline 2s", "all results came, but its group had not passed 1 of 1"),
-        ("--dead-letters carts-dtl", "there is no `carts-dtl`, and `carts-dlt` grew"),
+        (
+            "--group shop --then carts-retry --drain-deadline 2s",
+            "all results came, but its group had not passed 1 of 1",
+        ),
+        ("--dead-letters carts-dtl", "there is no `carts-dtl`, and `carts-dlt` has had messages"),
     ] {
         let run = host.load_service(&format!("{load} {flags}"));
         assert_exit(&run, 1);
@@ -159,6 +161,7 @@ fn a_result_clears_no_dead_letter_of_unknown_origin_and_no_late_repeat() {
     let load = "--to carts --group shop --results bills --match body.cart --rate 10/s --duration 100ms";
     for (flags, code, wanted) in [
         ("", 0, "`carts-dlt` grew during the load"),
+        ("--gate dead_letters==0", 3, "the run did not read any; name their place with --dead-letters"),
         ("--timeout 1s --dead-letters carts-dlt", 1, "`carts-dlt` got 1 dead letter without an id"),
         ("--timeout 3s --gate duplicated==0", 3, "1 repeated"),
     ] {
@@ -166,6 +169,9 @@ fn a_result_clears_no_dead_letter_of_unknown_origin_and_no_late_repeat() {
         assert_exit(&run, code);
         assert!(words(&text(&run.stdout)).join(" ").contains(wanted), "{}", text(&run.stdout));
     }
+    assert_exit(&host.load_service(load), 0);
+    let later = queuebench(host.dir.path(), &words("report reports/runs/latest --gate duplicated==0"));
+    assert_fails(&later, 3, "did not wait for late repeats");
 }
 
 #[test]

@@ -109,13 +109,15 @@ impl Judge<'_> {
         };
         let bound = Bound { before, phase, measure, operator, times };
         let mut with_all = self.compare(&samples, bound);
-        if with_all.verdict.outcome != LimitOutcome::Failed {
-            return with_all;
-        }
         // Such a baseline has only the figure of its served messages. To beat that is a pass, but to miss it proves nothing.
-        if before.best.is_none() && !with_all.verdict.reading.has_failed() {
+        let outcome = with_all.verdict.outcome;
+        if before.best.is_none() && outcome != LimitOutcome::Passed && !with_all.verdict.reading.has_failed()
+        {
             let verdict = with_all.verdict.in_doubt(LimitOutcome::Inconclusive, HAS_FAILED);
             return BaselineVerdict { verdict, ratio: None, is_open: false };
+        }
+        if outcome != LimitOutcome::Failed {
+            return with_all;
         }
 
         // It has failed, unless the trials that we disturbed are the reason.

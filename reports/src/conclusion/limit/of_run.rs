@@ -29,6 +29,10 @@ impl Judge<'_> {
         }
     }
 
+    fn has_ended_with_last_result(&self, trial: &Trial) -> bool {
+        trial.has_results() && trial.dead_letters_of_service().is_none() && !self.run.profile.awaits_repeats
+    }
+
     pub(super) fn count(&self, count: LedgerCount) -> Reading {
         let subject = self.subject;
         let trials = || subject.trials.iter();
@@ -78,6 +82,16 @@ impl Judge<'_> {
                     } else {
                         "the run cannot rule out further ones; give --results, and limit missing_share"
                     },
+                );
+            }
+            LedgerCount::DeadLetters if trials().any(|trial| trial.service.is_some()) => {
+                reading
+                    .widen(f64::INFINITY, "the run did not read any; name their place with --dead-letters");
+            }
+            LedgerCount::Duplicated if trials().any(|trial| self.has_ended_with_last_result(trial)) => {
+                reading.widen(
+                    f64::INFINITY,
+                    "the run did not wait for late repeats; run it again with this gate",
                 );
             }
             _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => {

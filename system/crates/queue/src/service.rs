@@ -76,6 +76,8 @@ pub struct Destination {
     pub may_take: bool,
     /// For results: where our own messages go.
     pub input: Option<Box<Destination>>,
+    /// For dead letters: the name of that place, after which others may be named.
+    pub input_name: Option<String>,
     /// What we have sent there. For a stage or the dead letters, what we have sent to the service.
     pub published: Published,
     pub role: Role,
@@ -247,6 +249,17 @@ pub struct Neighbours {
     pub blind_spot: Option<String>,
 }
 
+impl Neighbours {
+    /// Why a place of dead letters that does not exist may be mistyped. A sound service may never create its own.
+    pub(crate) fn doubt_about_absent(&self, name: &str) -> Option<String> {
+        let other = self.found.iter().find(|one| one.detour == Detour::DeadLetters && one.mark > 0)?;
+        Some(format!(
+            "there is no `{name}`, and `{}` has had messages; check --dead-letters, or create `{name}`",
+            other.name
+        ))
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The group has passed all offsets below this one, except those in `pending`.
@@ -306,11 +319,6 @@ pub trait Results: Send {
     /// After `finish`, the messages that arrived and that we could only count.
     fn unread(&self) -> u64 {
         0
-    }
-
-    /// After `finish`, whether there is no such place. Some appear only with their first message.
-    fn is_absent(&self) -> bool {
-        false
     }
 }
 

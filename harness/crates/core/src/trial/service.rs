@@ -39,9 +39,6 @@ pub(crate) struct Seen {
     earliest: Vec<Histogram<u64>>,
     hides_work: bool,
     gaps: Vec<Gap>,
-    /// Whether the named place of dead letters never came to exist, and an unnamed one that grew.
-    lacks_dead_letter_place: bool,
-    other_dead_letter_place: Option<String>,
     /// Whether dead letters came to a queue that shows only its depth.
     only_counts_dead_letters: bool,
     /// Results with their values. They go to the runner's terminal, and never into the trial.

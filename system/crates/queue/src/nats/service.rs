@@ -16,6 +16,7 @@ mod consumer;
 mod displacement;
 mod given_up;
 mod link;
+mod neighbours;
 mod results;
 mod stored;
 mod streams;

@@ -91,7 +91,11 @@ pub async fn check_names(
 
 fn destination_of_dead_letters(config: &ServiceConfig, to: &Destination) -> Option<Destination> {
     let name = config.dead_letters()?;
-    Some(Destination { published: to.published.clone(), ..destination(config, name, Role::DeadLetters) })
+    Some(Destination {
+        input_name: Some(to.name.clone()),
+        published: to.published.clone(),
+        ..destination(config, name, Role::DeadLetters)
+    })
 }
 
 fn destination(config: &ServiceConfig, name: &str, role: Role) -> Destination {

@@ -127,6 +127,5 @@ pub(super) async fn read_dead_letters(
         records.seen.gaps.push(Gap { cause, explains_missing: false });
     }
     records.seen.only_counts_dead_letters = unread > 0;
-    records.seen.lacks_dead_letter_place = source.is_absent();
     records.seen.figures.dead_letters = Some(figures);
 }

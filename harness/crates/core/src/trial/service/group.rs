@@ -211,8 +211,6 @@ impl<'a> Watcher<'a> {
         let Movement { mut figures, standstill_ns, before: last, .. } = self.movement;
         figures.not_passed = self.under_way.not_passed();
         figures.unfollowed = grown.iter().map(|one| unfollowed(one, self.config.group.as_ref())).collect();
-        seen.other_dead_letter_place =
-            grown.iter().find(|one| one.detour == Detour::DeadLetters).map(|one| one.name.clone());
         if let Some(passing) = self.under_way.passing() {
             // The group also works on these topics, which grew too. Our messages may have gone on to them.
             for name in passing.way.also_read().filter(|name| grown.iter().all(|one| one.name != **name)) {

@@ -31,14 +31,6 @@ impl Seen {
                 hides_work: self.hides_work,
             });
         }
-        if self.lacks_dead_letter_place
-            && let (Some(named), Some(other)) = (config.dead_letters(), &self.other_dead_letter_place)
-        {
-            let cause = format!(
-                "there is no `{named}`, and `{other}` grew during the load; check --dead-letters, or create `{named}`"
-            );
-            self.gaps.push(Gap { cause, explains_missing: false });
-        }
         self.gaps.extend(self.gap_of_unidentified_dead_letters(trial, config));
         // A result proves its message done, whatever else the broker did.
         let has_all_results = config.results.is_some() && trial.delivery.lost + trial.not_received == 0;
@@ -96,7 +88,7 @@ impl Seen {
             )
         } else {
             format!(
-                "`{name}` got {letters} without an id, which may be the run's; put {{{{id}}}} where the service keeps it"
+                "`{name}` got {letters} without an id of the run, which may be its own all the same; put {{{{id}}}} where the service keeps it"
             )
         };
         Some(Gap { cause, explains_missing: false })

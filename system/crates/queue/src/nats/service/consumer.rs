@@ -6,15 +6,16 @@ use futures_util::future::BoxFuture;
 use queuebench_nats_admin as admin;
 
 use super::given_up::GivenUp;
-use super::link::{Link, STREAMS_MAX};
+use super::link::Link;
+use super::neighbours;
 use super::streams::overlap;
 use crate::QueueError;
 use crate::nats::NatsConfig;
 use crate::nats::config::is_name;
 use crate::nats::connect::failed;
 use crate::service::{
-    Destination, Gap, Group, GroupState, Neighbour, Neighbours, OtherPartition, PartitionState, Published,
-    Role, Sight, did_you_mean, usual_detours,
+    Destination, Gap, Group, GroupState, Neighbours, OtherPartition, PartitionState, Published, Role, Sight,
+    did_you_mean,
 };
 
 /// A mirror of a mirror is usual across a leaf node. The bound stops a circle.
@@ -260,33 +261,7 @@ impl Group for Consumer {
     }
 
     fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
-        Box::pin(async move {
-            let mut all = Neighbours::default();
-            let Some(streams) = self.link.all_streams().await? else {
-                all.blind_spot = Some(format!(
-                    "it may not ask `$JS.API.STREAM.LIST`, or the account has over {STREAMS_MAX} streams"
-                ));
-                return Ok(all);
-            };
-            for (name, detour) in usual_detours(&self.subject) {
-                let Some(stream) = streams.iter().find(|stream| stream.config.stores(&name)) else {
-                    continue;
-                };
-                // A count misses the messages that a work queue has deleted again.
-                let mark = match &stream.config.subjects[..] {
-                    [only] if *only == name => Some(stream.state.last_seq),
-                    _ => self.link.count(&stream.config.name, &name).await?,
-                };
-                match mark {
-                    Some(mark) => all.found.push(Neighbour { name, detour, mark: mark.into(), group: None }),
-                    None => {
-                        all.blind_spot =
-                            Some(format!("it may not ask `$JS.API.STREAM.INFO.{}`", stream.config.name));
-                    }
-                }
-            }
-            Ok(all)
-        })
+        Box::pin(neighbours::find(&mut self.link, &self.subject))
     }
 
     fn id(&self) -> String {

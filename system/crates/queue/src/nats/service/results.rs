@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::SENDER_MARK;
 use super::link::{Link, Trouble};
+use super::neighbours;
 use super::stored::Tally;
 use super::streams::{Republished, Stream, overlap, republished};
 use super::unheard::Unheard;
@@ -35,7 +36,9 @@ pub(super) struct Tail {
     subscriber: Subscriber,
     subject: String,
     role: Role,
-    /// The subject that we send to.
+    /// Only a reader of dead letters has it.
+    input_name: Option<String>,
+    /// The subject that we send to. Only a reader of results has it.
     input: String,
     /// `None` if we may not list the streams.
     republished: Option<Vec<Republished>>,
@@ -47,8 +50,6 @@ pub(super) struct Tail {
     unheard: Vec<Unheard>,
     /// All messages of the subscription.
     heard: u64,
-    /// Whether nothing was heard by the end, and no stream knew the subject.
-    is_absent: bool,
     published: Published,
 }
 
@@ -77,6 +78,7 @@ impl Tail {
             subscriber,
             subject: subject.clone(),
             role: from.role,
+            input_name: from.input_name.clone(),
             input: input.name,
             republished,
             copies: 0,
@@ -84,7 +86,6 @@ impl Tail {
             tallies,
             unheard,
             heard: 0,
-            is_absent: false,
             published: input.published,
         })
     }
@@ -169,7 +170,12 @@ impl Tail {
                 return Ok(None);
             }
         }
-        self.is_absent = true;
+        // A sound service never has a dead letter.
+        if self.role == Role::DeadLetters {
+            let Some(input) = &self.input_name else { return Ok(None) };
+            let cause = neighbours::find(&mut self.link, input).await?.doubt_about_absent(subject);
+            return Ok(cause.map(|cause| Gap { cause, explains_missing: false }));
+        }
         let and = if streams.is_some() {
             "no stream names or holds it"
         } else {
@@ -181,9 +187,7 @@ impl Tail {
 
     async fn compare_with_streams(&mut self) -> Result<Option<Gap>, QueueError> {
         if self.role != Role::Stage && self.heard == 0 {
-            let gap = self.gap_of_silence().await?;
-            // A sound service never has a dead letter.
-            return Ok(if self.role == Role::Main { gap } else { None });
+            return self.gap_of_silence().await;
         }
         let until = Instant::now() + STORE_WAIT;
         for tally in self.tallies.iter().filter(|tally| tally.has_heard()) {
@@ -204,10 +208,6 @@ impl Tail {
 }
 
 impl Results for Tail {
-    fn is_absent(&self) -> bool {
-        self.is_absent
-    }
-
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             let count = into.len();

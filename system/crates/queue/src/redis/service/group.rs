@@ -153,7 +153,7 @@ impl Group for ConsumerGroup {
 
     fn neighbours(&mut self) -> BoxFuture<'_, Result<Neighbours, QueueError>> {
         Box::pin(async move {
-            let found = neighbours::find(&self.control).await;
+            let found = neighbours::find(self.control.config(), &self.stream).await;
             found.map_err(|error| failed(&format!("asking for other streams: {error}")))
         })
     }

@@ -8,17 +8,15 @@ use std::collections::hash_map::Entry;
 
 use super::super::RedisConfig;
 use super::super::connection::{Connection, ConnectionError, within};
-use super::super::control::Control;
 use super::super::resp::Reply;
 use super::extent::Extent;
 use crate::service::{Neighbour, Neighbours, usual_detours};
 
-/// The neighbours of the stream of `control`.
-pub(super) async fn find(control: &Control) -> Result<Neighbours, ConnectionError> {
-    let config = control.config();
+/// The neighbours of the stream `input`.
+pub(super) async fn find(config: &RedisConfig, input: &str) -> Result<Neighbours, ConnectionError> {
     let mut nodes = Nodes { config, first: Connection::connect(config).await?, others: HashMap::new() };
     let mut all = Neighbours::default();
-    for (name, detour) in usual_detours(&config.stream) {
+    for (name, detour) in usual_detours(input) {
         match nodes.describe(&name).await {
             Ok(mut reply) => {
                 let mark = Extent::read(&mut reply)?.last.offset();

@@ -12,6 +12,7 @@ use super::super::entry::EntryId;
 use super::super::failed;
 use super::super::resp::{Malformed, Reply};
 use super::extent::Extent;
+use super::neighbours;
 use crate::QueueError;
 use crate::message::Message;
 use crate::service::{Destination, Gap, Place, Results, Role};
@@ -24,8 +25,7 @@ pub(super) struct Tail {
     control: Control,
     stream: String,
     role: Role,
-    /// Whether the stream did not exist at the end.
-    is_absent: bool,
+    input_name: Option<String>,
     field: Bytes,
     block_ms: String,
     /// The stream when we began; `None` if the user may not ask.
@@ -51,7 +51,7 @@ impl Tail {
             control,
             stream: from.name.clone(),
             role: from.role,
-            is_absent: false,
+            input_name: from.input_name.clone(),
             field: super::field_of(from),
             block_ms: block_ms.to_string(),
             start,
@@ -157,9 +157,12 @@ impl Tail {
             return self.reconcile_without_counts(into).await;
         };
         self.read_until(end.last, into).await?;
-        self.is_absent = end == Extent::default();
+        let is_absent = end == Extent::default();
         let stream = &self.stream;
-        if self.is_absent && self.awaits_first_result() {
+        if is_absent && let Some(input) = &self.input_name {
+            return Ok(neighbours::find(self.control.config(), input).await?.doubt_about_absent(stream));
+        }
+        if is_absent && self.awaits_first_result() {
             return Ok(Some(format!(
                 "there is no stream `{stream}`, not even after the load: check --results"
             )));
@@ -208,10 +211,6 @@ impl Tail {
 }
 
 impl Results for Tail {
-    fn is_absent(&self) -> bool {
-        self.is_absent
-    }
-
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>> {
         Box::pin(async move {
             let before = into.len();
