@@ -161,7 +161,8 @@ fn the_crates_that_measure_do_not_depend_on_this_one() {
     let crates = fs::read_dir(root().join("../harness/crates")).unwrap().flatten().map(|entry| entry.path());
     for folder in crates.chain([root().join("crates/model")]) {
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
-        let dependencies = manifest.split("[dev-dependencies]").next().unwrap();
+        let Some((_, rest)) = manifest.split_once("[dependencies]") else { continue };
+        let dependencies = rest.split("[dev-dependencies]").next().unwrap();
         assert!(!dependencies.contains("queuebench-reports"), "{}", folder.display());
     }
 }
