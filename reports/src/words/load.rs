@@ -24,6 +24,17 @@ pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scal
             medians.extend(metrics.iter().filter_map(|metric| subject.median(phase, *metric)));
         }
     }
+    // Where all of those have failed, the p50 may be the only number.
+    if medians.is_empty() && tail.contains(&metric) {
+        for subject in &run.subjects {
+            medians.extend(
+                [Metric::ResponseP50, Metric::EndToEndP50]
+                    .map(|p50| subject.median(phase, p50))
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+    }
     Scale::for_values(metric.unit(), medians)
 }
 

@@ -78,7 +78,7 @@ impl Judge<'_> {
                 reading.widen(
                     if is_unread || is_open { f64::INFINITY } else { total + unidentified as f64 },
                     if trials().all(Trial::has_results) {
-                        "the run cannot rule out further ones; limit missing_share instead"
+                        "the run cannot rule out further ones; mend the cause that the summary names"
                     } else {
                         "the run cannot rule out further ones; give --results, and limit missing_share"
                     },

@@ -51,11 +51,16 @@ impl Sections<'_> {
         let offered = self.offered(longest.trial);
         let highest_per_s = bounds(offered.values()).1;
         let titles = self.titles();
-        let panels = vec![
+        let mut panels = vec![
             rate_panel(titles.rate, &shown, shown.iter().map(|one| self.rate_line(one)).collect(), offered),
             lag_panel(titles.lag, &shown, highest_per_s),
-            self.latency_panel(titles.latency, &shown),
         ];
+        let mut parts = vec![titles.rate, titles.lag];
+        // A p95 that has failed throughout leaves nothing to draw.
+        if shown.iter().any(|one| one.progress.p95_us.iter().any(Option::is_some)) {
+            panels.push(self.latency_panel(titles.latency, &shown));
+            parts.push(titles.latency);
+        }
 
         let mut text = vec!["Rates are moving averages. The lag counts only this run's messages."];
         if self.services().any(|service| !service.figures.open_ends().is_empty()) {
@@ -83,9 +88,8 @@ impl Sections<'_> {
             phases.push(Band::new(load_end_s, end_s, "no load", Ink::Dim));
         }
         let events = outages::bands(shown.iter().map(|one| (&*one.subject.name, &*one.trial.outages)));
-        let mut parts = vec![titles.rate, titles.lag, titles.latency];
         parts.extend(events.iter().map(|band| band.label.as_str()));
-        let description = format!("One line per service in three panels. {}.", parts.join("; "));
+        let description = format!("One line per service in each panel. {}.", parts.join("; "));
         let chart = Chart::new(
             "chart-lag",
             TITLE,
@@ -134,9 +138,7 @@ impl Sections<'_> {
                 lag: "Lag: messages without a result so far",
                 latency: if is_ambiguous {
                     "p95 until a message's first result"
-                } else if self.run.trials().any(|trial| trial.has_failed_p95) {
-                    "p95, by when a message was due, and a gap where it failed"
-                } else if lacks_results {
+                } else if lacks_results && !self.run.trials().any(|trial| trial.has_failed_p95) {
                     "p95 of those with a result, by when a message was due"
                 } else {
                     "p95, by when a message was due"
