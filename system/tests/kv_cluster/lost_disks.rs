@@ -118,7 +118,8 @@ async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() 
     cluster.wait_for_leader(&[2, 3]).await;
     let members = cluster.json(2, "/raft/members").await.unwrap();
     assert_eq!(members["members"].as_array().unwrap().len(), 2, "{members}");
-    assert_eq!(cluster.get(2, "/kv/k").await.unwrap().body, "new");
+    // Either of them may lead now.
+    assert_eq!(cluster.write_at(&[2, 3], Method::GET, "/kv/k", "").await.body, "new");
     // After a start without the flag, it acts again.
     cluster.stop(3).await;
     cluster.stop(2).await;
