@@ -15,8 +15,8 @@ pub(crate) struct Tuning {
     pub(crate) client: Option<String>,
     /// `None` if the client does not wait for a batch.
     pub(crate) linger_ms: Option<String>,
-    /// It waits only from so many messages in flight on.
-    pub(crate) linger_from_in_flight: Option<String>,
+    /// When it waits, like `if the broker is slower than that`. `None` if it always does.
+    pub(crate) linger_condition: Option<String>,
     pub(crate) batch_messages: Option<u64>,
     pub(crate) compression: Option<String>,
     pub(crate) pool_size: Option<u64>,
@@ -66,9 +66,9 @@ impl Tuning {
             },
             client: if clients.is_empty() { word("client") } else { Some(clients.join(" and ")) },
             linger_ms: linger_ms.filter(|ms| ms != "0"),
-            linger_from_in_flight: settings
+            linger_condition: settings
                 .iter()
-                .find_map(|(key, value)| key.ends_with("linger_from_in_flight").then(|| unquoted(value))),
+                .find_map(|(key, value)| linger_condition(key, &unquoted(value))),
             batch_messages: number("batch_messages"),
             compression: word("compression").filter(|codec| codec != "none"),
             pool_size: number("pool_size"),
@@ -93,4 +93,13 @@ fn setting<'s>(settings: &'s Settings, key: &str) -> Option<&'s Value> {
     // A program's `settings` have meanings of their own.
     let mut known = settings.iter().filter(|(name, _)| *name != "settings");
     settings.get(key).or_else(|| known.find_map(|(_, value)| within(value, key)))
+}
+
+/// The condition that this setting of a client puts on its linger.
+fn linger_condition(key: &str, value: &str) -> Option<String> {
+    if key.ends_with("linger_only_if_slow") {
+        return Some("if the broker is slower than that".to_owned());
+    }
+    // Records up to 0.1.9 have this one.
+    key.ends_with("linger_from_in_flight").then(|| format!("if {value} or more messages are in flight"))
 }

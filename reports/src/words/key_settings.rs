@@ -44,8 +44,8 @@ fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {
         }),
         tuning
             .linger_ms
-            .map(|ms| match tuning.linger_from_in_flight {
-                Some(least) => format!("waits {ms} ms for a batch if {least} or more messages are in flight"),
+            .map(|ms| match tuning.linger_condition {
+                Some(condition) => format!("waits {ms} ms for a batch {condition}"),
                 None => format!("waits {ms} ms for a batch"),
             })
             .or_else(|| others_wait.then(|| "does not wait for a batch".to_owned())),

@@ -121,7 +121,7 @@ pub(crate) fn choices(subject: &Subject) -> IndexMap<String, String> {
     }
     // Its default follows from other keys, so only its effect tells two subjects apart.
     all.shift_remove(ADAPTIVE_LINGER);
-    if all.contains_key("linger_ms") && subject.tuning.linger_from_in_flight.is_some() {
+    if all.contains_key("linger_ms") && subject.tuning.linger_condition.is_some() {
         all.insert(ADAPTIVE_LINGER.to_owned(), "true".to_owned());
     }
     all

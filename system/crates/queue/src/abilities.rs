@@ -39,8 +39,6 @@ pub struct Abilities {
     pub assigns_ids: bool,
     /// How long the client holds a message back to fill a batch. A report counts that wait as the client's.
     pub linger: Duration,
-    /// The client lingers only while a publisher has at least so many messages in flight. With 0 it always does.
-    pub lingers_from_in_flight: usize,
     /// Whether the server keeps every message after consumers have acknowledged it. A run warns if they will not fit.
     pub keeps_processed: bool,
     /// Whether the server has all of its messages in memory, so that they must fit there.
@@ -132,7 +130,6 @@ impl Default for Abilities {
             delays: false,
             holds_snapshots: false,
             linger: Duration::ZERO,
-            lingers_from_in_flight: 0,
             keeps_processed: false,
             description: None,
             stores_in_memory: false,
@@ -155,10 +152,6 @@ impl Abilities {
             assigns_ids: true,
             has_depth_per_process: children.iter().any(|child| child.has_depth_per_process),
             linger: children.iter().map(|child| child.linger).max().unwrap_or_default(),
-            lingers_from_in_flight: children
-                .iter()
-                .max_by_key(|child| child.linger)
-                .map_or(0, |child| child.lingers_from_in_flight),
             footprint: children
                 .iter()
                 .map(|child| child.footprint)

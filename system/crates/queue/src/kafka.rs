@@ -41,6 +41,7 @@ mod defaults;
 mod flusher;
 mod identity;
 mod in_flight_limit;
+mod linger;
 mod membership;
 #[cfg(test)]
 mod mock;
@@ -353,7 +354,7 @@ impl Queue for Kafka {
             evidence.insert("connections_per_producer".to_owned(), self.0.spread.connections.to_string());
         }
         if self.0.adapts_linger {
-            evidence.insert("linger_from_in_flight".to_owned(), flusher::BATCHES_FROM_IN_FLIGHT.to_string());
+            evidence.insert("linger_only_if_slow".to_owned(), true.to_string());
         }
         let requests = self.0.spread.requests_in_flight(&self.0.config);
         if requests != self.0.config.requests_in_flight() {

@@ -361,9 +361,8 @@ impl Coordinator<'_> {
         clients.blame_bounds(trial);
         // A composite delivers the first copy, which need not be the one that waited for its batch.
         if queue.backend() != "composite" {
-            let publishers = u32::from(profile.workload.producers) * u32::from(profile.workload.topics);
             for phase in &mut trial.phases {
-                phase.own_waits.batch_us = super::own_waits::for_batch_us(phase, &abilities, publishers);
+                phase.own_waits.batch_us = super::own_waits::for_batch_us(phase, &abilities);
             }
         }
         if let Some(text) = clients.session_warning(trial) {

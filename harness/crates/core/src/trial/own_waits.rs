@@ -11,18 +11,9 @@ pub(super) fn for_pacer_us(phase: &Phase, pacing: PacingFacts) -> f64 {
     if is_grouped { phase.schedule_lag_us.p95.min(pacing.slack().as_secs_f64() * 1e6) } else { 0.0 }
 }
 
-/// Returns how much of a phase's p95 service time may be the client's *linger*, its wait for a batch to fill. Some
-/// clients linger only while a publisher has many messages in flight; the result is 0 if it had fewer.
-pub(super) fn for_batch_us(phase: &Phase, client: &Abilities, publishers: u32) -> f64 {
-    let service = &phase.service_us;
-    let linger_us = client.linger.as_secs_f64() * 1e6;
-    if client.lingers_from_in_flight == 0 {
-        return linger_us.min(service.p95);
-    }
-    // Little's law gives the messages that one publisher had in flight, here at the p95 of the service time.
-    let in_flight = phase.achieved_per_s / f64::from(publishers.max(1)) * service.p95 / 1e6;
-    let lingers = in_flight >= client.lingers_from_in_flight as f64;
-    if lingers { linger_us.min(service.p95 - service.min) } else { 0.0 }
+/// Returns how much of a phase's p95 service time may be the client's *linger*, its wait for a batch to fill.
+pub(super) fn for_batch_us(phase: &Phase, client: &Abilities) -> f64 {
+    (client.linger.as_secs_f64() * 1e6).min(phase.service_us.p95)
 }
 
 #[cfg(test)]
@@ -34,16 +25,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_linger_counts_only_where_messages_waited_for_it() {
-        let waited_us = |achieved_per_s, lingers_from_in_flight, publishers| {
-            let service_us = Latency { min: 200.0, p95: 1_500.0, ..Latency::default() };
+    fn a_linger_counts_for_no_more_than_the_service_time() {
+        let waited_us = |linger_ms| {
             let mut client = Abilities::default();
-            (client.linger, client.lingers_from_in_flight) =
-                (Duration::from_millis(1), lingers_from_in_flight);
-            for_batch_us(&Phase { achieved_per_s, service_us, ..Phase::default() }, &client, publishers)
+            client.linger = Duration::from_millis(linger_ms);
+            let service_us = Latency { p95: 1_500.0, ..Latency::default() };
+            for_batch_us(&Phase { service_us, ..Phase::default() }, &client)
         };
-        assert_eq!([waited_us(500.0, 0, 1), waited_us(20e3, 8, 1)], [1e3; 2]);
-        assert_eq!([waited_us(500.0, 8, 1), waited_us(20e3, 8, 16)], [0.0; 2]);
+        assert_eq!([0, 1, 5].map(waited_us), [0.0, 1e3, 1.5e3]);
     }
 
     #[test]

@@ -40,9 +40,6 @@ impl Client for Kafka {
         // `check` reports wrong settings.
         let share = ShareGroups::from_config(config).ok().flatten();
         let is_tuned = config.client == ClientKind::Tuned;
-        let property =
-            ["linger.ms", "queue.buffering.max.ms"].into_iter().find_map(|it| config.properties.get(it));
-        let linger_ms = property.and_then(|ms| ms.parse().ok()).unwrap_or(f64::from(config.linger_ms));
         let description = if share.is_some() {
             "A Kafka topic with a share group. Consumers acknowledge each message."
         } else if config.transactions.is_some() {
@@ -62,12 +59,8 @@ impl Client for Kafka {
             has_depth_per_process: share.is_some(),
             delivery_limit: share.map(|share| share.deliveries),
             rebalances: true,
-            linger: std::time::Duration::try_from_secs_f64(linger_ms / 1e3).unwrap_or_default(),
-            lingers_from_in_flight: if config.adapts_linger() {
-                super::flusher::BATCHES_FROM_IN_FLIGHT
-            } else {
-                0
-            },
+            // An adaptive linger holds back only messages that would wait for the broker anyway.
+            linger: if config.adapts_linger() { std::time::Duration::ZERO } else { config.linger() },
             keeps_processed: !config.topic_settings.keys().any(|key| key.starts_with("retention.")),
             may_lose_in_failover: config.is_leader_only() && config.replication != 1,
             footprint: crate::Footprint {
@@ -163,7 +156,7 @@ mod tests {
             let choices = crate::guest::Choices { named, is_given: false, delays: false, groups: 1 };
             crate::guest::complete(BACKEND, &mut settings, choices);
             let config: crate::QueueConfig = serde_json::from_value(json!({ "kafka": settings })).unwrap();
-            config.abilities().lingers_from_in_flight > 0
+            config.abilities().linger.is_zero()
         };
         assert!(adapts(json!({})) && adapts(json!({ "linger_ms": 5, "adaptive_linger": true })));
         for fixed in [

@@ -61,8 +61,8 @@ pub struct KafkaConfig {
     pub max_in_flight: usize,
     /// The maximum number of bytes queued in librdkafka, per publisher. Default 256 MiB.
     pub max_in_flight_bytes: usize,
-    /// How long a batch waits for more messages. By default 1, and only while many are in flight (`adaptive_linger`). For the
-    /// highest rate use 5.
+    /// How long a batch waits for more messages. By default 1, and only while the broker is slow (`adaptive_linger`). For
+    /// the highest rate use 5.
     pub linger_ms: u32,
     /// The largest batch. Default 1 MiB. At 16 KiB, Kafka's own default, request overhead dominates and 1 KiB messages
     /// reach a quarter of the rate. Up to 64 KiB, messages without a key are spread over all partitions; above that,
@@ -105,8 +105,8 @@ pub struct KafkaConfig {
     /// messages. Default `all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acks: Option<Acks>,
-    /// A message waits for a batch only while 8 or more are in flight, and otherwise goes at once. Default on, unless
-    /// you set `linger_ms`.
+    /// Messages go at once, and wait for a batch only while they would otherwise take longer than `linger_ms` and the
+    /// rate fills batches. Default on, unless you set `linger_ms`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub adaptive_linger: Option<bool>,
     /// The connections of each publisher to a broker, 1 to 64. By default one, or one for six partitions if the brokers
@@ -320,7 +320,15 @@ impl KafkaConfig {
         self.acks == Some(Acks::Leader) || self.properties.get("acks").is_some_and(|acks| acks == "1")
     }
 
-    /// Whether a message waits for a batch only while many are in flight. A linger that the user chose holds for all
+    /// How long a batch waits for more messages. A property of librdkafka overrides `linger_ms`.
+    pub(super) fn linger(&self) -> Duration {
+        let property =
+            ["linger.ms", "queue.buffering.max.ms"].into_iter().find_map(|it| self.properties.get(it));
+        let linger_ms = property.and_then(|ms| ms.parse().ok()).unwrap_or(f64::from(self.linger_ms));
+        Duration::try_from_secs_f64(linger_ms / 1e3).unwrap_or_default()
+    }
+
+    /// Whether a message waits for a batch only while the broker is slow. A linger that the user chose holds for all
     /// messages.
     pub(super) fn adapts_linger(&self) -> bool {
         let is_chosen =

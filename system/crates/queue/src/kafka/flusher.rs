@@ -1,7 +1,7 @@
-//! Sends a message at once while too few are in flight to fill a batch.
+//! Sends a message at once, although the producer has a linger.
 //!
 //! librdkafka's `linger.ms` is fixed for the life of a producer, but it counts as zero during a `flush`. That call blocks, so a
-//! thread of its own makes it. At a high rate the thread sleeps, and the producer batches as if it were not there.
+//! thread of its own makes it. While nobody wakes the thread, the producer batches as if it were not there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -12,10 +12,6 @@ use super::native::TopicHandle;
 use super::reports::Reports;
 use super::{blocking, failed};
 use crate::QueueError;
-
-/// From so many messages in flight on, a publisher waits for batches. Their number is the rate times the broker's latency. So
-/// a broker that single requests slow down gets batches at a lower rate than one with time to spare.
-pub(super) const BATCHES_FROM_IN_FLIGHT: usize = 8;
 
 /// A flush ends when nothing is in flight, or after this time. Batching resumes then.
 const FLUSH_MAX: Duration = Duration::from_millis(2);

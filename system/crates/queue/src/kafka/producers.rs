@@ -15,6 +15,9 @@ use super::{BACKEND, KafkaConfig, failed};
 use crate::QueueError;
 use crate::message::Message;
 
+/// How often a new producer is asked whether it has its id.
+const ID_POLL: Duration = Duration::from_millis(30);
+
 pub(super) struct Producers {
     pub(super) connections: Vec<Connection>,
     layout: Layout,
@@ -33,20 +36,25 @@ pub(super) struct Layout {
 /// One native producer.
 pub(super) struct Connection {
     /// Present if the linger adapts. It stops before the producer does.
-    pub(super) flusher: Option<Flusher>,
+    flusher: Option<Flusher>,
     pub(super) topic: Arc<TopicHandle<Reports>>,
 }
 
 impl Connection {
-    fn open(
-        config: &KafkaConfig,
-        properties: &ClientConfig,
-        reports: &Reports,
-        adapts_linger: bool,
-    ) -> Result<Self, QueueError> {
+    fn open(config: &KafkaConfig, properties: &ClientConfig, reports: &Reports) -> Result<Self, QueueError> {
         let topic = Arc::new(connect(config, properties, reports.for_another_producer())?);
-        let flusher = if adapts_linger { Some(Flusher::start(Arc::clone(&topic))?) } else { None };
+        let flusher = if reports.linger.is_some() { Some(Flusher::start(Arc::clone(&topic))?) } else { None };
         Ok(Self { flusher, topic })
+    }
+
+    /// Ends the wait of the messages that the producer has now, if its linger adapts and they need no batch.
+    pub(super) fn send_unless_batching(&self) {
+        if let Some(flusher) = &self.flusher
+            && let Some(linger) = &self.topic.producer().client().context().linger
+            && !linger.is_batching()
+        {
+            flusher.wake();
+        }
     }
 }
 
@@ -57,26 +65,26 @@ impl Producers {
         layout: Layout,
         reports: &Reports,
     ) -> Result<Self, QueueError> {
-        let Layout { spread, adapts_linger, number } = layout;
+        let Layout { spread, number, .. } = layout;
         let mut properties = spread.config_of_each(config).producer(number);
         properties
             .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
         // Each takes several round trips, so all connect at once.
-        let connections =
-            std::thread::scope(|scope| {
-                let mut others = Vec::new();
-                for _ in 1..spread.connections {
-                    others.push(std::thread::Builder::new().spawn_scoped(scope, || {
-                        Connection::open(config, &properties, reports, adapts_linger)
-                    }));
-                }
-                let mut all = vec![Connection::open(config, &properties, reports, adapts_linger)?];
-                for other in others {
-                    let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
-                    all.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-                }
-                Ok::<_, QueueError>(all)
-            })?;
+        let connections = std::thread::scope(|scope| {
+            let mut others = Vec::new();
+            for _ in 1..spread.connections {
+                others.push(
+                    std::thread::Builder::new()
+                        .spawn_scoped(scope, || Connection::open(config, &properties, reports)),
+                );
+            }
+            let mut all = vec![Connection::open(config, &properties, reports)?];
+            for other in others {
+                let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
+                all.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+            }
+            Ok::<_, QueueError>(all)
+        })?;
         let sticky = StickyPartition::among(spread.partitions);
         Ok(Self { connections, layout, sticky })
     }
@@ -149,12 +157,15 @@ fn connect(
         tracing::debug!(%error, "no metadata for a new producer");
         return Err(unreachable(config, started, &status));
     }
-    // An idempotent producer would also wait for its id, which takes half a second.
+    // An idempotent producer would also wait for its id.
     while !config.is_leader_only() && !status.producer_ready() {
         if started.elapsed() >= limit {
             return Err(unreachable(config, started, &status));
         }
-        std::thread::sleep(Duration::from_millis(5));
+        // librdkafka asks for the id after each response with metadata, and otherwise only after half a second.
+        let _ =
+            producer.client().fetch_metadata(Some(&config.topic), limit.saturating_sub(started.elapsed()));
+        std::thread::sleep(ID_POLL);
     }
     TopicHandle::new(producer, &config.topic).map_err(failed)
 }

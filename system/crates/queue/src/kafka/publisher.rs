@@ -17,10 +17,10 @@ use rdkafka::producer::Producer;
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::counters::Counters;
-use super::flusher::BATCHES_FROM_IN_FLIGHT;
 use super::in_flight_limit::{Closed, InFlightLimit};
+use super::linger::AdaptiveLinger;
 use super::native;
-use super::producers::{Connection, Layout, Producers};
+use super::producers::{Layout, Producers};
 use super::reports::Reports;
 use super::topic_limit::TopicLimit;
 use super::transaction::Transaction;
@@ -70,6 +70,7 @@ impl Core {
             counters: Arc::clone(counters),
             transaction: config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings))),
             limit: Arc::new(TopicLimit::new(config)),
+            linger: layout.adapts_linger.then(|| AdaptiveLinger::new(config.linger())),
         };
         let core = Arc::new(Self {
             producers: ArcSwap::from_pointee(Producers::connect(config, layout, &reports)?),
@@ -148,7 +149,8 @@ impl Core {
         #[expect(clippy::cast_possible_truncation, reason = "checked at compile time above")]
         let opaque = token.0 as usize;
         let producers = self.producers.load();
-        let (Connection { topic, flusher }, partition) = producers.route(message);
+        let (connection, partition) = producers.route(message);
+        let topic = &connection.topic;
         let result = match &self.reports.transaction {
             Some(transaction) => match transaction.within(|| topic.produce(message, partition, opaque)) {
                 Some(result) => result,
@@ -158,11 +160,7 @@ impl Core {
         };
         match result {
             Ok(()) => {
-                if let Some(flusher) = flusher
-                    && self.window().in_flight() < BATCHES_FROM_IN_FLIGHT
-                {
-                    flusher.wake();
-                }
+                connection.send_unless_batching();
                 Ok(HandOver::Taken)
             }
             Err(RDKafkaErrorCode::QueueFull) => Ok(HandOver::TryAgain),
@@ -324,7 +322,7 @@ mod tests {
 
     /// No test waits out this linger, so a message that arrives has gone at once.
     #[tokio::test]
-    async fn an_adaptive_linger_holds_messages_back_only_while_many_are_in_flight() {
+    async fn an_adaptive_linger_holds_messages_back_only_while_the_broker_is_slow() {
         let broker = Broker::start(1);
         let config = KafkaConfig { linger_ms: 200_000, delivery_timeout_ms: 300_000, ..broker.config() };
         let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, false), true);
@@ -333,7 +331,7 @@ mod tests {
         // A flush is brief, and a busy machine may miss it. The message then goes with the next one.
         let mut sent = 0;
         while outcomes.recv_timeout(Duration::from_millis(500)).is_err() {
-            assert!(sent < BATCHES_FROM_IN_FLIGHT - 1, "none of {sent} messages went at once");
+            assert!(sent < 8, "none of {sent} messages went at once");
             publish().await;
             sent += 1;
         }
@@ -341,10 +339,13 @@ mod tests {
         std::thread::sleep(Duration::from_millis(100));
         outcomes.try_iter().for_each(drop);
 
-        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| assert_eq!(core.window().try_enter(), Ok(true)));
+        let producers = core.producers();
+        let linger = producers.first().client().context().linger.as_ref().unwrap();
+        for window in 1..10 {
+            linger.note_report(Instant::now() + window * Duration::from_millis(20), Duration::MAX);
+        }
         publish().await;
         assert!(outcomes.recv_timeout(Duration::from_millis(200)).is_err());
-        (0..BATCHES_FROM_IN_FLIGHT).for_each(|_| core.window().leave());
         core.finish(Instant::now());
     }
 

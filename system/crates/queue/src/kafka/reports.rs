@@ -5,6 +5,7 @@
 //! the first batch may be missing, and its outcome is unknown.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
@@ -14,6 +15,7 @@ use rdkafka::types::RDKafkaErrorCode;
 
 use super::counters::Counters;
 use super::in_flight_limit::InFlightLimit;
+use super::linger::AdaptiveLinger;
 use super::native::{self, Persisted};
 use super::stats::ClientStatus;
 use super::topic_limit::TopicLimit;
@@ -32,6 +34,8 @@ pub(super) struct Reports {
     pub(super) counters: Arc<Counters>,
     pub(super) transaction: Option<Arc<Transaction>>,
     pub(super) limit: Arc<TopicLimit>,
+    /// Present if the linger adapts.
+    pub(super) linger: Option<AdaptiveLinger>,
 }
 
 impl Reports {
@@ -44,6 +48,7 @@ impl Reports {
             counters: Arc::clone(&self.counters),
             transaction: self.transaction.clone(),
             limit: Arc::clone(&self.limit),
+            linger: self.linger.as_ref().map(AdaptiveLinger::for_another_producer),
         }
     }
 
@@ -129,6 +134,9 @@ impl ProducerContext for Reports {
             Some(transaction) => transaction.delivered(token, outcome),
             // The partition is negative if none was chosen.
             None => self.complete_in(token, outcome, u32::try_from(message.partition()).ok()),
+        }
+        if let Some(linger) = &self.linger {
+            linger.note_report(Instant::now(), native::message_age(message));
         }
     }
 }
