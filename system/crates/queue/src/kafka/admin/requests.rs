@@ -10,9 +10,8 @@ use rdkafka::error::{KafkaError, KafkaResult};
 
 use super::failed;
 use crate::QueueError;
-use crate::kafka::KafkaConfig;
 use crate::kafka::stats::NoStatistics;
-use crate::kafka::token;
+use crate::kafka::{KafkaConfig, blocking, token};
 
 pub(super) fn request<T>(
     config: &KafkaConfig,
@@ -28,7 +27,10 @@ pub(super) fn request<T>(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .map_err(|error| KafkaError::AdminOpCreation(error.to_string()))?;
-    runtime.block_on(send(&client, options))
+    let response = runtime.block_on(send(&client, options));
+    // Dropping the client waits for its thread, which looks only every 100 ms. Without a thread, it is dropped here.
+    let _ = blocking::spawn("admin-close", Box::new(move || drop(client)));
+    response
 }
 
 /// The settings of a topic or a broker.
