@@ -4,13 +4,16 @@
 //! that has servers runs short passes of the profile's load. The passes end when both response time and CPU per
 //! message stop falling, or at the profile's warm-up limit.
 //!
-//! A subject has settled after three passes without an improvement. A run on a budget is content with one, unless the
-//! server warms up in stages, as Kafka does while Java compiles its code. Unless the profile sets the limit, a warm-up
-//! takes no longer than the subject's trials, and at most a seventh of a budget.
+//! Some servers warm up in stages, as Kafka does while Java compiles its code. Java compiles what was called often, and
+//! needs a core for it. So the first pass of such a server begins with *single requests*, one in flight at a time.
+//!
+//! A subject has settled after three passes without an improvement. A run on a budget has a *brief* warm-up, which is a
+//! single pass. Only a server that warms up in stages gets more, until two bring no large improvement. Unless the profile
+//! sets the limit, a warm-up takes no longer than the subject's trials, and at most a sixth of a budget.
 
 use std::time::{Duration, Instant};
 
-use queuebench_harness::profile::{Consumers, Model, Phase, Profile, RateShape};
+use queuebench_harness::profile::{Arrivals, Consumers, Model, Phase, Profile, RateShape};
 use queuebench_harness::subject::SubjectRequest;
 use queuebench_harness::units::{Rate, Span};
 use queuebench_model::{DeliveryVerdict, TRIALS_MIN, Trial};
@@ -18,9 +21,9 @@ use queuebench_queue::with_causes;
 use queuebench_testcontainers::Server;
 use tokio_util::sync::CancellationToken;
 
-use super::Testbed;
 use super::benchmark::Benchmark;
 use super::trial_process::{self, TrialParams};
+use super::{Testbed, external};
 use crate::run::trial::shards::Finished;
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
@@ -29,10 +32,18 @@ const PASS_DURATION: Duration = Duration::from_secs(3);
 const PHASE_SHARE_MIN: Duration = Duration::from_secs(1);
 /// A figure counts as improved when it is below this fraction of its value at the last improvement.
 const IMPROVEMENT_RATIO: f64 = 0.9;
+/// The same for a brief warm-up. Passes differ by a tenth by chance, and each such luck would prolong it.
+const BRIEF_IMPROVEMENT_RATIO: f64 = 0.8;
 /// A subject has settled after this many consecutive passes without an improvement.
 const STABLE_PASSES: u32 = 3;
-/// A subject's warm-up takes at most this part of a budget. Kafka gains most in its first 45 s on two cores.
-const BUDGET_PARTS: u32 = 7;
+/// In a brief warm-up, a server that warms up in stages needs so many.
+const BRIEF_STABLE_PASSES_IN_STAGES: u32 = 2;
+/// A subject's warm-up takes at most this part of a budget.
+const BUDGET_PARTS: u32 = 6;
+/// The time of single requests, unless that is more than half of the warm-up. Java needs 15 s of CPU to compile Kafka.
+const SINGLE_REQUESTS: Duration = Duration::from_secs(12);
+/// Single requests go as fast as the server answers. With larger messages they could fill its disk.
+const SINGLE_REQUEST_BYTES_MAX: usize = 4096;
 
 /// Detects when a subject has stopped getting faster.
 #[derive(Debug, Default)]
@@ -40,14 +51,15 @@ struct SteadyStateDetector {
     /// The response time and the CPU per message, each at its last improvement. Comparing with these, and not with the
     /// last pass, lets small gains add up.
     levels: Option<[f64; 2]>,
+    improvement_ratio: f64,
     stable_passes_wanted: u32,
     stable_passes: u32,
     excused_passes: u32,
 }
 
 impl SteadyStateDetector {
-    fn new(stable_passes_wanted: u32) -> Self {
-        Self { stable_passes_wanted, ..Self::default() }
+    fn new(stable_passes_wanted: u32, improvement_ratio: f64) -> Self {
+        Self { stable_passes_wanted, improvement_ratio, ..Self::default() }
     }
 
     /// Records the response time and the CPU per message of one pass. If either has improved, the count of stable
@@ -56,7 +68,7 @@ impl SteadyStateDetector {
         self.stable_passes += 1;
         let levels = self.levels.get_or_insert([f64::INFINITY; 2]);
         for (level, figure) in levels.iter_mut().zip(figures) {
-            if figure < IMPROVEMENT_RATIO * *level {
+            if figure < self.improvement_ratio * *level {
                 *level = figure;
                 self.stable_passes = 0;
             }
@@ -130,8 +142,18 @@ pub(crate) async fn run_passes(
     }
     let profile = &warm_up_profile(&benchmark.profile)?;
     let bar = testbed.ui.work_on(&request.name, format!("{}, warming up", request.name), limit);
-    let stable_passes = if is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
-    let mut settling = SteadyStateDetector::new(stable_passes);
+    let mut settling = if is_brief {
+        SteadyStateDetector::new(fewest_stable_passes(request, others), BRIEF_IMPROVEMENT_RATIO)
+    } else {
+        SteadyStateDetector::new(STABLE_PASSES, IMPROVEMENT_RATIO)
+    };
+    // A server of somebody else gets no more than the load that was asked for.
+    let is_ours = external::given_servers(testbed, request).is_empty();
+    let first_profile = if is_ours && !settling.is_settled() && warms_up_in_stages(request) {
+        with_single_requests(profile, limit)
+    } else {
+        None
+    };
     let begun = Instant::now();
     let mut passes = 0;
     let mut broken = None;
@@ -142,7 +164,7 @@ pub(crate) async fn run_passes(
             index: 0,
             position: 0,
             is_warm_up: true,
-            profile,
+            profile: first_profile.as_ref().filter(|_| passes == 0).unwrap_or(profile),
         };
         let finished = match Box::pin(trial_process::run_pass(testbed, benchmark, &pass, &bar)).await {
             Ok(finished) => finished,
@@ -194,13 +216,33 @@ fn fewest_stable_passes(request: &SubjectRequest, all: &[SubjectRequest]) -> u32
         && !request.backend.has_own_processes()
         && request.overrides.is_empty()
         && servers.iter().all(|server| all.iter().any(|other| is_usual_subject_of(other, *server)));
-    if is_warmed_by_others {
-        0
-    } else if servers.iter().any(|server| server.warms_up_in_stages()) {
-        STABLE_PASSES
-    } else {
-        1
+    if warms_up_in_stages(request) && !is_warmed_by_others { BRIEF_STABLE_PASSES_IN_STAGES } else { 0 }
+}
+
+fn warms_up_in_stages(request: &SubjectRequest) -> bool {
+    request.backend.server_kinds().iter().any(|server| server.warms_up_in_stages())
+}
+
+/// Returns the `pass` with single requests before it, for a warm-up of at most `limit`. Returns `None` if they would
+/// leave too much on the server: large messages, or jobs that the workers cannot finish.
+fn with_single_requests(pass: &Profile, limit: Duration) -> Option<Profile> {
+    if pass.consumer.is_some() || pass.longest_message() > SINGLE_REQUEST_BYTES_MAX {
+        return None;
     }
+    let single_requests = Phase {
+        name: "single-requests".to_owned(),
+        model: Model::Closed,
+        rate: None,
+        arrivals: Arrivals::default(),
+        in_flight: Some(1),
+        duration: Span(SINGLE_REQUESTS.min(limit / 2)),
+        ..pass.phases.first()?.clone()
+    };
+    let mut first = pass.clone();
+    first.phases.insert(0, single_requests);
+    first.drain_before_each_phase();
+    // Some loads need more in flight, as with several producers or shards.
+    first.check().is_ok().then_some(first)
 }
 
 /// Whether the subject is `server` alone, with no setting that could give it a server of its own.
@@ -278,7 +320,7 @@ mod tests {
     use super::*;
 
     fn passes_until_settled(p95: &[f64]) -> usize {
-        let mut settling = SteadyStateDetector::new(STABLE_PASSES);
+        let mut settling = SteadyStateDetector::new(STABLE_PASSES, IMPROVEMENT_RATIO);
         p95.iter()
             .position(|p95| {
                 settling.record([*p95, 10.0]);
@@ -304,8 +346,8 @@ mod tests {
         let standard = Profile::load("standard", |_| {}).unwrap();
         let all =
             ["nats", "composite", "kafka"].map(|name| SubjectRequest::new(name, &standard, None).unwrap());
-        assert_eq!(all.each_ref().map(|it| fewest_stable_passes(it, &all)), [1, 0, 3]);
-        assert_eq!(fewest_stable_passes(&all[1], &all[..2]), 3);
+        assert_eq!(all.each_ref().map(|it| fewest_stable_passes(it, &all)), [0, 0, 2]);
+        assert_eq!(fewest_stable_passes(&all[1], &all[..2]), 2);
     }
 
     #[test]
@@ -316,6 +358,24 @@ mod tests {
         let pass = warm_up_profile(&Profile::parse(text, "test").unwrap()).unwrap();
         let rates = Vec::from_iter(pass.phases.into_iter().map(|phase| phase.rate));
         assert_eq!(rates, [Some(RateShape::Constant(Rate::per_second(100.0)))]);
+    }
+
+    #[test]
+    fn single_requests_take_at_most_half_of_a_warm_up_and_only_small_messages() {
+        let first_phase = |keys: &str, limit_s| {
+            let text = format!(
+                "name = 'a'\n{keys}\nphase = [{{ name = 'a', model = 'open', rate = '9/s', duration = '5s' }}]"
+            );
+            let pass = warm_up_profile(&Profile::parse(&text, "test").unwrap()).unwrap();
+            let phase = with_single_requests(&pass, Duration::from_secs(limit_s))?.phases.remove(0);
+            Some((phase.in_flight(), phase.duration.0.as_secs()))
+        };
+        assert_eq!(
+            [60, 10].map(|limit_s| first_phase("workload.payload = '256B'", limit_s)),
+            [Some((1, 12)), Some((1, 5))]
+        );
+        assert_eq!(first_phase("workload.payload = '1MiB'", 60), None);
+        assert_eq!(first_phase("workload.payload = '256B'\nconsumer.work = '40ms'", 60), None);
     }
 
     #[test]
