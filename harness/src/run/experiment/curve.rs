@@ -16,7 +16,7 @@ const PHASE: &str = "curve";
 
 /// The rates of one decade. Neighbours are at most a factor of 1.5 apart.
 const DIGITS: [f64; 7] = [1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0];
-/// Every subject is measured at these coarse rates, and at the other rates only near the limit of some subject.
+/// Every subject is measured at these coarse rates, and at the other rates only near its limit.
 const COARSE_DIGITS: [f64; 3] = [1.0, 2.0, 5.0];
 /// The ladder reaches from 1/s to 70 million.
 const DECADES: i32 = 8;
@@ -32,6 +32,8 @@ const FIRST_SHARE_OF_WORKERS: f64 = 0.2;
 const CHECK_LENGTH: Duration = Duration::from_secs(10);
 const STEP_MIN: Duration = Duration::from_secs(1);
 const STEP_MAX: Duration = Duration::from_secs(20);
+/// A yardstick's step lasts this share of the others'.
+const STEP_SHARE_OF_YARDSTICKS: f64 = 0.5;
 /// The shortest step for a service, whose time for a message is not known.
 const STEP_OF_SERVICES: Duration = Duration::from_secs(5);
 /// A step lasts long enough for so many messages, so that an overload of 5 % leaves ten of them waiting.
@@ -114,7 +116,39 @@ impl CurveTask {
 
     /// Returns the length of a step at this rate. At a low rate it is longer, so that the step has enough messages.
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
-        Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
+        let needed_s = STEP_MESSAGES_MIN / per_s;
+        if needed_s <= self.step.as_secs_f64() {
+            return self.step;
+        }
+        Duration::from_secs_f64(needed_s.ceil()).clamp(self.step, STEP_MAX)
+    }
+
+    /// Returns the task of a *yardstick*: a queue in our own process, against which nobody is ranked. Its steps are
+    /// shorter, unless the consumers' work sets their length.
+    pub(crate) fn for_yardstick(&self) -> Self {
+        let share = if self.step == STEP_MIN { STEP_SHARE_OF_YARDSTICKS } else { 1.0 };
+        Self { step: self.step.mul_f64(share), ..self.clone() }
+    }
+
+    /// Returns the name and the rate of each of the profile's own phases that is a step of the curve too. It sends the
+    /// same messages for as long, at a rate of the ladder, and meets no backlog of an earlier phase.
+    pub(crate) fn steps_in<'p>(&self, profile: &'p Profile) -> Vec<(&'p str, f64)> {
+        let mut steps = Vec::new();
+        if settled(profile) != *profile {
+            return steps;
+        }
+        let mut follows_measured = false;
+        for phase in &profile.phases {
+            if let Some(per_s) = rate_if_like_step(phase, &self.phase)
+                && phase.duration.0 == self.step_at(per_s)
+                && ladder().any(|rung| rung.per_s == per_s)
+                && (phase.drain_first || !follows_measured)
+            {
+                steps.push((phase.name.as_str(), per_s));
+            }
+            follows_measured |= phase.measured;
+        }
+        steps
     }
 
     /// Returns the profile of a check: a single step at this rate, at least `CHECK_LENGTH` long.
@@ -201,6 +235,20 @@ mod tests {
     fn neighbours_on_the_ladder_are_at_most_half_as_much_again() {
         let rates: Vec<f64> = ladder().map(|rung| rung.per_s).filter(|per_s| *per_s >= 2.0).collect();
         assert!(rates.windows(2).all(|pair| pair[0] < pair[1] && pair[1] <= 1.5 * pair[0]), "{rates:?}");
+    }
+
+    #[test]
+    fn a_phase_is_a_step_only_if_it_is_like_one() {
+        let steps = |edit: fn(&mut Profile)| {
+            let mut profile = Profile::load("standard", |_| ()).unwrap();
+            edit(&mut profile);
+            let steps = CurveTask::for_profile(&profile).unwrap().steps_in(&profile);
+            Vec::from_iter(steps.into_iter().map(|(_, per_s)| per_s))
+        };
+        assert_eq!(steps(|_| ()), [2e3, 1e4]);
+        assert_eq!(steps(|profile| profile.phases[2].drain_first = false), [2e3]);
+        assert_eq!(steps(|profile| profile.phases[1].duration.0 *= 2), [1e4]);
+        assert_eq!(steps(|profile| profile.phases[2].consumers = Consumers::Paused), [2e3]);
     }
 
     #[test]

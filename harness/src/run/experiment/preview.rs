@@ -20,7 +20,7 @@ use crate::run::testbed::warm_up::WarmUpPlan;
 /// A run that is planned for longer than this names a shorter one.
 const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 /// A subject's curve takes about as long as this many steps, with the checks of its highest rate.
-const USUAL_STEPS: usize = 65;
+const USUAL_STEPS: usize = 42;
 
 /// Returns the text that `--dry-run` prints: for each point, its trials and the stages that follow them.
 pub(crate) fn plan(experiment: &Experiment) -> String {

@@ -46,6 +46,8 @@ pub(super) enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
     Steady,
+    /// As long as a step of a curve. Only chosen cases have it.
+    OneSecond,
     /// A second phase has a spike of three times the rate.
     Burst,
     /// One second in three has twice the rate, and the others a quarter of it.
@@ -354,6 +356,7 @@ impl Case {
         let steady = |seconds| open("steady", "'200/s'", seconds);
         let load = match self.load {
             Load::Steady => steady(4),
+            Load::OneSecond => steady(1),
             Load::Burst => {
                 steady(4) + &open("burst", "{ base = '200/s', peak = '600/s', at = '1s', lasts = '1s' }", 3)
             }

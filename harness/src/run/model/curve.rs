@@ -65,7 +65,7 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_stronge
     let played = Played::from_case(&case(&[quick, strong]), true);
     let [of_quick, of_strong] = [0, 1].map(|subject| rates(&curve(&played, subject)));
     assert_eq!(of_quick, [200.0, 500.0, 1e3, 2e3, 3e3, 4e3]);
-    assert_eq!(of_strong, [&of_quick[..], &[5e3, 1e4, 2e4, 5e4, 7e4]].concat());
+    assert_eq!(of_strong, [&of_quick[..4], &[5e3, 1e4, 2e4, 5e4, 7e4]].concat());
     assert_eq!(
         answer(&played.report.run).headline,
         "At 200/s, nats has the lowest p95: 1.00 ms, against 4.00 ms for kafka. kafka carries the most: 50,000/s (p95 4.00 ms), \
@@ -96,17 +96,22 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_stronge
 }
 
 #[test]
-fn neither_the_rounds_nor_the_first_climb_give_a_point_of_the_curve() {
+fn no_rate_gets_more_trials_than_its_verdict_needs() {
     let played = Played::from_case(&case(&[SOUND]), false);
     let subject = played.report.run.subjects[0].decode();
+    let at = |per_s: f64| subject.curve.steps.iter().filter(move |step| step.offered_per_s == per_s);
+    // The coarse rates are ranked. It carries 800/s.
+    assert_eq!([200.0, 500.0, 700.0, 1e3].map(|per_s| at(per_s).count()), [3, 3, 2, 2]);
     let round_s = subject.trials[0].phases.iter().find(|phase| phase.measured).unwrap().length_s();
-    let at_own_rate = Vec::from_iter(subject.curve.steps.iter().filter(|step| step.offered_per_s == 200.0));
-    assert_eq!(at_own_rate.len(), 3);
-    assert!(
-        subject.curve.steps.iter().all(|step| step.offered_per_s <= 1e3),
-        "only the first climb goes higher"
-    );
-    assert!(at_own_rate.iter().all(|step| step.length_s < round_s), "{at_own_rate:?}");
+    assert!(at(200.0).all(|step| step.length_s < round_s), "a longer phase of the rounds is no step");
+}
+
+#[test]
+fn a_phase_of_the_rounds_that_is_like_a_step_is_not_measured_again() {
+    let played = Played::from_case(&Case { load: Load::OneSecond, ..case(&[SOUND]) }, false);
+    let subject = played.report.run.subjects[0].decode();
+    let steps = subject.curve.steps.iter().filter(|step| step.offered_per_s == 200.0);
+    assert_eq!((subject.trials.len(), steps.count()), (3, 3));
 }
 
 #[test]
@@ -117,7 +122,7 @@ fn a_short_curve_has_a_column_for_the_highest_rate_that_most_subjects_keep() {
         true,
     );
     let summary = std::fs::read_to_string(played.report.folder.join("summary.md")).unwrap();
-    assert!(summary.contains("| p95 at 1,500/s (p50, p99) | kept up to |"), "{summary}");
+    assert!(summary.contains("| p95 at 1,000/s (p50, p99) | kept up to |"), "{summary}");
 }
 
 #[test]

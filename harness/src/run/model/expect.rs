@@ -115,7 +115,9 @@ impl Expected<'_> {
             Load::Steps => limit > RATE,
             Load::Outage => limit > RATE && self.truth.outage_s < 3,
             Load::Burst => is_near && limit > 3.0 * RATE,
-            Load::Steady | Load::Join | Load::Pauses(_) | Load::Closed => is_near && limit > self.rate_per_s,
+            Load::Steady | Load::OneSecond | Load::Join | Load::Pauses(_) | Load::Closed => {
+                is_near && limit > self.rate_per_s
+            }
         }
     }
 

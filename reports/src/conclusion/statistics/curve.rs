@@ -9,6 +9,8 @@ use crate::text::bounds;
 pub struct Curve {
     /// By rising rate.
     pub points: Vec<CurvePoint>,
+    /// Whether the check next above the highest kept rate was not decided, so that the subject may carry more.
+    has_open_check: bool,
 }
 
 /// All trials of one rate.
@@ -28,7 +30,7 @@ impl Curve {
         let mut steps = steps.to_vec();
         steps.sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
         let by_rate = steps.chunk_by(|a, b| a.offered_per_s == b.offered_per_s);
-        Self { points: by_rate.map(CurvePoint::from_steps).collect() }
+        Self { points: by_rate.map(CurvePoint::from_steps).collect(), has_open_check: false }
     }
 
     /// The curve that a run reports.
@@ -39,7 +41,8 @@ impl Curve {
     /// A rate that did not last ends the curve, whatever short trials showed above it. Nor do they count between that rate
     /// and the one that lasted.
     ///
-    /// A check that is not decided shows neither. If it lies next above the one that lasted, the curve has no end.
+    /// A check that is not decided shows neither. If it lies next above the one that lasted, the curve goes on
+    /// only with the rates at which short trials fell behind.
     fn with_checks(mut self, checks: &[RateStep]) -> Self {
         for check in checks.iter().filter(|check| !check.undecided) {
             let index = self.points.partition_point(|point| point.offered_per_s < check.offered_per_s);
@@ -53,7 +56,8 @@ impl Curve {
             && above.offered_per_s > lasted.offered_per_s
             && self.at(above.offered_per_s).is_none_or(|point| point.check.is_none())
         {
-            self.points.retain(|point| point.offered_per_s <= lasted.offered_per_s);
+            self.points.retain(|point| point.offered_per_s <= lasted.offered_per_s || !point.kept_up());
+            self.has_open_check = true;
         }
         let has_failed = |point: &CurvePoint| point.check.is_some_and(|check| !check.kept_up);
         if let Some(end) = self.points.iter().position(has_failed) {
@@ -67,13 +71,17 @@ impl Curve {
         self
     }
 
-    /// Leaves out the rates that were only tried on the way to the end: those beyond it, and those with few trials,
-    /// unless they lack just one and lie below a rate that is known to be kept.
+    /// Leaves out the rates that were only tried on the way to the end: those beyond it, and those whose few trials
+    /// leave them open, unless they lack just one and lie below a rate that is known to be kept.
     fn without_tries(mut self) -> Self {
         // A provisional or interrupted run has fewer trials at every rate.
         let enough = self.points.iter().map(|point| point.trials).max().unwrap_or(0).min(TRIALS_MIN);
-        let is_known =
-            |point: &CurvePoint| point.trials >= enough || point.check.is_some() || point.is_surely_behind();
+        let is_known = |point: &CurvePoint| {
+            point.trials >= enough
+                || point.check.is_some()
+                || point.is_surely_behind()
+                || point.is_surely_kept()
+        };
         let kept = self.points.iter().rfind(|point| is_known(point) && point.kept_up());
         let kept_per_s = kept.map_or(0.0, |point| point.offered_per_s);
         let lacks_one_trial = |point: &CurvePoint| point.trials + 1 == enough && point.kept_up();
@@ -91,7 +99,7 @@ impl Curve {
     }
 
     /// Leaves out the rates at which the trials do not show whether the subject keeps up.
-    pub(crate) fn decided(mut self) -> Self {
+    pub fn decided(mut self) -> Self {
         self.points.retain(|point| point.verdict() != KeptUp::NotDecided);
         self
     }
@@ -111,11 +119,12 @@ impl Curve {
         self.points.get(kept.map_or(0, |at| at + 1))
     }
 
-    /// The same, unless the harness was the limit there, or could hardly send the rate below it. Without an end of its own,
-    /// a subject's highest kept rate is only a lower bound.
+    /// The same, unless the harness was the limit there, could hardly send the rate below it, or left a rate between
+    /// them open. Without an end of its own, a subject's highest kept rate is only a lower bound.
     pub(crate) fn own_end(&self) -> Option<&CurvePoint> {
         let was_strained = self.lasted().is_some_and(|check| is_mostly_our_delay(&check));
-        self.first_behind().filter(|point| !was_strained && !point.is_beyond_harness())
+        self.first_behind()
+            .filter(|point| !was_strained && !self.has_open_check && !point.is_beyond_harness())
     }
 
     /// Makes the harness the limit of each step that fell behind on a full machine.
@@ -150,6 +159,11 @@ impl CurvePoint {
     pub fn is_surely_behind(&self) -> bool {
         let is_never_kept = self.judged().iter().all(|step| !step.kept_up && !step.undecided);
         is_never_kept && (self.check.is_some() || self.calm_trials * 2 > TRIALS_MIN)
+    }
+
+    /// Whether no further short trial would make it a missed rate: two calm ones kept up, and all others too.
+    pub fn is_surely_kept(&self) -> bool {
+        self.judged().iter().all(|step| step.kept_up) && self.calm_trials * 2 > TRIALS_MIN
     }
 
     pub(crate) fn kept_trials(&self) -> usize {
@@ -253,7 +267,8 @@ mod tests {
             let steps = [step(10.0, true), step(15.0, true), step(20.0, true), step(30.0, false)].repeat(3);
             let curve =
                 Curve::reported(&CurveRecord { steps, checks: checks.to_vec(), ..CurveRecord::default() });
-            [curve.last_kept(), curve.first_behind()].map(|point| point.map(|point| point.offered_per_s))
+            assert!(curve.first_behind().is_some(), "the chart still shows where it falls behind");
+            [curve.last_kept(), curve.own_end()].map(|point| point.map(|point| point.offered_per_s))
         };
         assert_eq!(ends(&[undecided(20.0), undecided(15.0), step(10.0, true)]), [Some(10.0), None]);
         assert_eq!(ends(&[undecided(20.0), step(15.0, false), step(10.0, true)]), [Some(10.0), Some(15.0)]);
@@ -265,9 +280,11 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_rate_needs_no_third_trial_below_a_known_one_and_a_missed_rate_none_at_all() {
+    fn a_rate_needs_no_third_trial_if_two_agree() {
         let found = curve(&[(20.0, "kkk"), (30.0, "kk"), (50.0, "kkk"), (70.0, "bb")]);
         assert_eq!((found.points.len(), found.end_per_s()), (4, Some([50.0, 70.0])));
+        assert_eq!(curve(&[(20.0, "kkk"), (30.0, "kk"), (40.0, "bb")]).end_per_s(), Some([30.0, 40.0]));
+        assert_eq!(curve(&[(20.0, "kkk"), (30.0, "k"), (40.0, "bb")]).end_per_s(), Some([20.0, 40.0]));
     }
 
     /// Each rate with a letter for each trial: it was `k`ept up with, was `u`ndecided, fell `b`ehind, or did so while `d`isturbed.

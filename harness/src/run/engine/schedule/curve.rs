@@ -4,16 +4,18 @@
 //! if no other work on the machine disturbed it.
 //!
 //! A *climb* is one trial that goes up through several rates. Each trial of a round is followed by a climb of the same
-//! subject, and more climbs follow the rounds. A climb has only the rates that still lack trials.
+//! subject, and more climbs follow the rounds. A climb has only the rates that still lack trials. A phase of the rounds
+//! that is like a step counts as one, so no rate is measured twice.
 //!
 //! 1. The first climbs take the coarse rates of the ladder, and so find where each subject falls behind.
-//! 2. Later climbs add the fine rates around each such end. All subjects get them, so that they can be compared there.
+//! 2. Later climbs add the fine rates around its end. Subjects are ranked at the coarse rates, so a fine rate needs only
+//!    two trials that agree. A rate whose trials do not show whether it was kept is no end, so the climbs go on above it.
 //! 3. At last each subject gets a *check*, which is a longer trial at the highest rate that it kept up with. If it falls
 //!    behind there, it gets checks at lower rates until one lasts. The checks never go up again, so the subject may carry a
 //!    little more than the rate that lasted.
 //!
-//! Beside a server, a queue in our own process is only a *yardstick* that shows our own delay. It gets the coarse rates and
-//! the fine ones around its own end, and no check.
+//! Beside a server, a queue in our own process is only a *yardstick* that shows our own delay. It gets shorter steps, and no
+//! check.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -47,7 +49,7 @@ const SEARCHING_CLIMBS_MAX: u32 = 7;
 /// The most checks of a subject.
 const CHECKS_MAX: usize = 6;
 /// After so many checks that failed, each further one halves the rate.
-const CLOSE_CHECKS_MAX: usize = 3;
+const CLOSE_CHECKS_MAX: usize = 4;
 /// A low delivered rate takes the next check down to no less than this share of the failed rate, about two ladder
 /// steps.
 const CHECK_SHARE_MIN: f64 = 0.625;
@@ -125,15 +127,22 @@ impl Climbs {
         }
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
         let own = Curve::from_steps(&subject.curve.steps);
-        let own_and_rivals: Vec<Curve> = record
+        let rivals: Vec<Curve> = record
             .subjects
             .iter()
-            .filter(|other| other.name == subject.name || !is_yardstick(other, record))
-            .map(|other| Curve::from_steps(&other.curve.steps))
+            .filter(|other| other.name != subject.name && !is_yardstick(other, record))
+            .map(|other| Curve::from_steps(&other.curve.steps).decided())
             .collect();
-        let mut rates_per_s = rates_without_enough_trials(&own, &own_and_rivals, self.task.first_per_s);
+        let mut rates_per_s = rates_without_enough_trials(&own, &rivals, self.task.first_per_s);
+        if self.has_early_rounds_left() {
+            let of_rounds = self.task.steps_in(profile);
+            rates_per_s.retain(|per_s| !of_rounds.iter().any(|(_, of_round)| of_round == per_s));
+        }
+        let mut task = self.task.clone();
         if is_yardstick(subject, record) {
-            rates_per_s.retain(|per_s| yardstick_needs_rate(&own, *per_s));
+            // Nobody is ranked against it, so it needs no trials in place of disturbed ones.
+            rates_per_s.retain(|per_s| own.at(*per_s).is_none_or(|point| point.trials < TRIALS_MIN));
+            task = task.for_yardstick();
         }
         // After many climbs, add no new rates and only complete those begun, or a noisy machine would never finish.
         if profile.shards == 1 && self.climbers[index].climbs >= SEARCHING_CLIMBS_MAX {
@@ -148,7 +157,7 @@ impl Climbs {
             return None;
         }
         self.climbers[index].is_checking = false;
-        Some(self.order_climb(index, self.task.climb(profile, &rates_per_s)))
+        Some(self.order_climb(index, task.climb(profile, &rates_per_s)))
     }
 
     /// Returns the next check (a longer trial at one rate) of the benchmark with this index. Returns `None` if a rate
@@ -252,7 +261,7 @@ impl Climbs {
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
-        let mut steps = measured_steps(benchmark, &order.profile, trial);
+        let mut steps = measured_steps(benchmark, &order.profile, trial, &steps_of(&order.profile));
         let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
         if is_overload {
             // Requests that fail in a deliberate overload are not held against the subject, only those at kept rates.
@@ -286,13 +295,6 @@ impl Climbs {
             subject.curve.checks.push(check);
             let length = Span(Duration::from_secs_f64(check.length_s.round()));
             return format!("{} for {length}", describe_steps(&steps));
-        }
-        // Kafka is slower in its first climb than in later ones, whatever the warm-up has sent. So a server's first
-        // climb only shows which rates to try, and the second climb replaces its steps. That does not work with several
-        // shards, where each climb has a single rate.
-        let is_second = climber.climbs == 2 && !climber.has_ended && !steps.is_empty();
-        if is_second && !subject.is_embedded() && order.profile.shards == 1 {
-            subject.curve.steps.clear();
         }
         subject.curve.steps.extend(&steps);
         describe_steps(&steps)
@@ -355,7 +357,8 @@ impl Schedule for Climbs {
         Some(step)
     }
 
-    /// Records a climb in the subject's curve only. A trial of a round counts for the subject's figures as usual.
+    /// Records a climb in the subject's curve only. A trial of a round counts for the subject's figures as usual, and gives
+    /// the curve those of its phases that are steps.
     fn take_result(
         &mut self,
         benchmark: &Benchmark,
@@ -380,10 +383,12 @@ impl Schedule for Climbs {
             };
             return Decision { keep: Keep::Nothing, line_for_user };
         }
-        // A round gives the curve no points, since its phases begin otherwise than the steps of a climb.
-        let is_whole = matches!(result, TrialResult::Whole(_));
-        let is_verified = trial.is_ok_and(|trial| trial.outcome().cause().is_none());
-        if !(is_whole && is_verified) {
+        if let (TrialResult::Whole(_), Ok(trial)) = (result, trial)
+            && trial.outcome().cause().is_none()
+        {
+            let planned = self.task.steps_in(&order.profile);
+            subject.curve.steps.extend(measured_steps(benchmark, &order.profile, &trial, &planned));
+        } else {
             // The run reports the unsound round already. Count it against the curve, since climbs would fare no better.
             self.climbers[order.benchmark]
                 .count_failure(subject, "its trials gave no sound result".to_owned());
@@ -399,15 +404,6 @@ impl Schedule for Climbs {
 /// Whether the subject is a queue in our own process, in a run that also has a server.
 fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
-}
-
-/// Whether a yardstick with the curve `own` needs a trial at the rate `per_s`. Nobody is ranked against a yardstick, so
-/// it needs no fine rates below its end, and no trials in place of disturbed ones.
-fn yardstick_needs_rate(own: &Curve, per_s: f64) -> bool {
-    let is_coarse = coarse_up_to(per_s) == per_s;
-    let is_near_end = own.last_kept().is_some_and(|kept| per_s >= kept.offered_per_s);
-    let lacks_trials = own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN);
-    (is_coarse || is_near_end) && lacks_trials
 }
 
 /// Returns the rate of a subject's next check: first the highest rate that it kept up with, and a lower one after each
@@ -427,8 +423,9 @@ fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     // The result is rounded down to the ladder, so 0.99 gives the next lower rate. Later checks halve the rate.
     let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
     // A subject seldom sustains more than it delivered while it was behind, so go down to that rate. But an overload
-    // can make a server far slower than it is, so limit that jump.
-    let likely_per_s = last.delivered_per_s.max(CHECK_SHARE_MIN * last.offered_per_s);
+    // can make a server far slower than it is. So the second check skips no rate, and later ones skip few.
+    let share_min = if record.checks.len() == 1 { 1.0 } else { CHECK_SHARE_MIN };
+    let likely_per_s = last.delivered_per_s.max(share_min * last.offered_per_s);
     let most_per_s = likely_per_s.min(share * last.offered_per_s);
     ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
 }
@@ -457,37 +454,36 @@ fn rate_at_which_it_died(trial: &Trial, steps: &[RateStep], subject: &Subject) -
 }
 
 /// Returns the rates of the ladder at which the curve `own` needs another trial, in rising order. It needs the coarse
-/// rates, and the fine rates around the end of each of `curves`, so that the subjects can be compared there. The rates
-/// begin at `first_per_s`, or lower if a curve ends near or below that.
-fn rates_without_enough_trials(own: &Curve, curves: &[Curve], first_per_s: f64) -> Vec<f64> {
-    let mut lowest_per_s = first_per_s;
-    let mut fine_ranges = Vec::new();
-    for curve in curves {
-        let Some(behind) = curve.first_behind() else { continue };
-        let start_per_s = match curve.last_kept() {
-            Some(kept) => {
-                fine_ranges.push(coarse_up_to(kept.offered_per_s)..=behind.offered_per_s);
-                kept.offered_per_s * LOWEST_SHARE_OF_KEPT
-            }
-            None => behind.offered_per_s * LOWEST_SHARE_OF_MISSED,
-        };
-        lowest_per_s = lowest_per_s.min(coarse_up_to(start_per_s));
-    }
-    let highest_per_s = match (own.first_behind(), own.last_kept()) {
-        (Some(behind), _) => behind.offered_per_s,
-        (None, Some(kept)) => kept.offered_per_s * REACH,
-        (None, None) => first_per_s * REACH,
-    };
+/// rates, and the fine rates around its end. The rates begin at `first_per_s`, or lower if it or one of its `rivals` ends
+/// near or below that.
+fn rates_without_enough_trials(own: &Curve, rivals: &[Curve], first_per_s: f64) -> Vec<f64> {
+    let decided = own.clone().decided();
+    let lowest_per_s =
+        rivals.iter().chain([&decided]).filter_map(lowest_rate_for).fold(first_per_s, f64::min);
+    let kept_per_s = decided.last_kept().map(|point| point.offered_per_s);
+    let behind_per_s = decided.first_behind().map(|point| point.offered_per_s);
+    let highest_per_s = behind_per_s.unwrap_or(kept_per_s.unwrap_or(first_per_s) * REACH);
+    let fine_from_per_s = behind_per_s.and(kept_per_s).map_or(f64::INFINITY, coarse_up_to);
 
     let mut rates_per_s = Vec::new();
-    for rung in ladder() {
-        let is_wanted = rung.is_coarse || fine_ranges.iter().any(|range| range.contains(&rung.per_s));
-        let is_in_reach = (lowest_per_s..=highest_per_s).contains(&rung.per_s);
-        if is_wanted && is_in_reach && own.at(rung.per_s).is_none_or(needs_another_trial) {
+    for rung in ladder().filter(|rung| (lowest_per_s..=highest_per_s).contains(&rung.per_s)) {
+        let point = own.at(rung.per_s);
+        let is_open_fine_rate =
+            rung.per_s > fine_from_per_s && !point.is_some_and(CurvePoint::is_surely_kept);
+        if (rung.is_coarse || is_open_fine_rate) && point.is_none_or(needs_another_trial) {
             rates_per_s.push(rung.per_s);
         }
     }
     rates_per_s
+}
+
+/// Returns the coarse rate from which this curve would have a few points below its end. `None` if it has no end yet.
+fn lowest_rate_for(curve: &Curve) -> Option<f64> {
+    let behind = curve.first_behind()?;
+    Some(coarse_up_to(match curve.last_kept() {
+        Some(kept) => kept.offered_per_s * LOWEST_SHARE_OF_KEPT,
+        None => behind.offered_per_s * LOWEST_SHARE_OF_MISSED,
+    }))
 }
 
 /// Whether a rate has too few trials, or too few calm ones. A rate at which the subject is surely behind needs no more.
@@ -500,15 +496,20 @@ fn needs_another_trial(point: &CurvePoint) -> bool {
     point.trials < TRIALS_MIN || (point.calm_trials < TRIALS_MIN && disturbed_trials <= DISTURBED_MAX)
 }
 
-/// Returns the result of each planned step of a climb that ran to its end.
-fn measured_steps(benchmark: &Benchmark, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
+/// Returns the result of each `planned` step that ran to its end. A planned step is the name of a phase, and its rate.
+fn measured_steps(
+    benchmark: &Benchmark,
+    profile: &Profile,
+    trial: &Trial,
+    planned: &[(&str, f64)],
+) -> Vec<RateStep> {
     // The last phase of a trial that was cut short is incomplete.
     let whole_phases = match trial.phases.split_last() {
         Some((_, earlier)) if trial.cut_short.is_some() => earlier,
         _ => &trial.phases[..],
     };
     let mut steps = Vec::new();
-    for (name, per_s) in steps_of(profile) {
+    for &(name, per_s) in planned {
         if let Some(index) = whole_phases.iter().position(|phase| phase.name == name)
             && let Some(step) = phase_as_step(benchmark, profile, trial, index, per_s)
         {
