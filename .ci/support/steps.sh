@@ -1,8 +1,7 @@
 # The variables and functions of `.ci/run` and `.ci/long`.
 # shellcheck shell=bash
 
-# Everything is built once, and a panic names its line without debug information.
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+export CARGO_TERM_COLOR=never
 # The bundled librdkafka ignores cargo's profile. Unoptimised, it compiles three times as fast.
 export CFLAGS="-g0 -O0"
 # Every step builds with the same features, or cargo would build anew.

@@ -26,6 +26,7 @@ fn a_gate_marks_a_stored_run_until_it_is_forgotten() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_gate_that_is_not_decided_gets_more_trials_and_fails_if_it_is_strict() {
     const GATE: &str = "*.steady.p95 <= 1.1x baseline";
     let dir = with_profile(QUICK);

@@ -236,6 +236,7 @@ fn long_check_a_hash_may_take_longer_than_a_request() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn our_store_as_child_processes_stays_linearizable_while_members_fail() {
     holds_while_members_fail("kv", "native");
 }

@@ -154,6 +154,7 @@ async fn check_drawn(usual_seeds: std::ops::Range<u64>, subject: Subject) {
 
 /// It takes 20 s, because the backlog must be seconds long to stand out from [`NOISE_S`].
 #[tokio::test]
+#[ignore = "needs more than ten seconds"]
 async fn the_backlog_of_a_rush_reaches_the_next_phase_of_a_queue_and_of_an_operation() {
     let of_queue = check("lunch", &lunch(), Subject::Queue).await;
     let of_operation = check("lunch", &lunch(), Subject::Operation).await;

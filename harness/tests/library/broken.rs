@@ -192,6 +192,7 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
 /// Its three dozen loads share the statics, so they run one after the other. As several tests, they would keep every thread of
 /// the test harness waiting.
 #[tokio::test]
+#[ignore = "needs more than ten seconds"]
 async fn each_bug_in_each_function_has_its_outcome() {
     a_panic_fails_the_test_and_names_the_function().await;
     a_function_that_stays_broken_fails_the_test().await;

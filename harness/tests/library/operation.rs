@@ -96,6 +96,7 @@ async fn a_limit_on_errors_holds_for_the_warm_up_and_for_the_worst_trial() {
 }
 
 #[tokio::test]
+#[ignore = "needs the other load tests to wait for it"]
 async fn a_call_that_blocks_delays_the_later_ones_and_is_not_blamed_on_the_harness() {
     let stalls = async |number| {
         std::thread::sleep(Duration::from_millis(if number == 10 { 200 } else { 0 }));

@@ -170,6 +170,7 @@ fn quick(name: &str) -> LoadTest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more than ten seconds"]
 async fn one_trial_finds_each_bug() {
     let wrong = join_all([
         misjudged(quick, &HIDDEN_WHEN_FAST, "50/s", FAST),

@@ -106,6 +106,7 @@ fn limits(metric: Metric) -> impl Iterator<Item = (Operator, f64)> {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pass() {
     let mut changes = 0;
     for seed in SEEDS {

@@ -226,6 +226,7 @@ fn check_beside_a_neighbour(runs: u64) {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn beside_a_neighbour_equals_rarely_differ_and_a_factor_of_two_is_found() {
     check_beside_a_neighbour(200);
 }

@@ -70,7 +70,8 @@ impl ProgramConfig {
         let credentials =
             Credentials { password: self.password().map(str::to_owned), ..Credentials::default() };
         QueueConfig::admit(backend, &mut queue[backend], &credentials);
-        serde_json::from_value(queue).ok()
+        // By reference, as everywhere: by value, the settings of every backend would be compiled again.
+        QueueConfig::deserialize(&queue).ok()
     }
 
     /// The password that the run has given the server.
