@@ -42,12 +42,13 @@ pub(crate) mod sweep;
 mod table;
 pub mod undecided;
 mod upgrade;
+mod user_limits;
 mod warnings;
 
 pub(crate) use capacity::held_far_above;
 pub(crate) use caveats::{Caveat, QUIET, is_routine, place, undecided_caveat};
 pub(crate) use change::{Difference, Shown};
-pub(crate) use concluded::{Concluded, Progress, Subject, TrialSeries};
+pub(crate) use concluded::{Concluded, Origin, Progress, Subject, TrialSeries};
 #[cfg(test)]
 pub(crate) use curve::RangeRanking;
 pub(crate) use curve::{Curves, Range, Reach, SubjectCurve};
@@ -66,12 +67,13 @@ pub(crate) use ranking::{
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
 pub(crate) use service::{Movement, Service};
 pub(crate) use statistics::{
-    FailoverFigure, Gain as ScalingGain, Limit as ScalingLimit, Point as ScalingPoint, Rule, Scaling, Trends,
-    changes,
+    FailoverFigure, Gain as ScalingGain, Limit as ScalingLimit, Point as ScalingPoint, RUNS_FOR_CHANGE, Rule,
+    Scaling, Trends, changes,
 };
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use table::{Lapse, PhaseMetric};
 pub(crate) use upgrade::UpgradeResult;
+pub(crate) use user_limits::Mark;
 
 pub use comparisons::KEY_METRICS;
 pub use finding::{Finding, FindingKind};

@@ -62,7 +62,8 @@ pub mod finding {
 /// The folder of a run. Its files are written whole or not at all, and the folder of a killed run still opens.
 pub mod folder {
     pub use crate::record::folder::{
-        FolderError, HISTOGRAMS_FILE, LOG_FILE, RECORD_FILE, REPORT_FILE, RunFolder, read_record,
+        FolderError, HISTOGRAMS_FILE, LOG_FILE, PROFILE_FILE, RECORD_FILE, REPORT_FILE, RunFolder,
+        read_record,
     };
 }
 

@@ -2,11 +2,13 @@
 //!
 //! A view has only finished values, and no reference to the run. So an output cannot compute a figure in a way of its own.
 
+mod again;
 mod change_table;
 mod chart;
 pub(crate) mod curve;
 pub(crate) mod export;
 pub(crate) mod history;
+pub(crate) mod history_page;
 pub(crate) mod json;
 pub(crate) mod listings;
 pub(crate) mod omb;

@@ -13,6 +13,7 @@ pub(crate) mod junit;
 pub(crate) mod key_settings;
 mod legend;
 pub(crate) mod load;
+pub(crate) mod marks;
 pub(crate) mod objective;
 pub(crate) mod outages;
 pub(crate) mod run_comparison;

@@ -50,7 +50,8 @@ def is_sweep(report):
 def first_screen(page, width):
     yield from (f"{name} covers another text" for name in page.evaluate(COLLISIONS))
     for target in page.evaluate("[...document.links].map(link => link.getAttribute('href'))"):
-        if not (target.startswith("#") and page.locator(f'[id="{target[1:]}"]').count()):
+        # A sweep and its points link each other, and pages.py follows those.
+        if not (target.endswith("index.html") or page.locator(f'[id="{target[1:]}"]').count()):
             yield f"the page does not hold {target}"
     # How many caveats there are depends on the machine.
     room = SCREEN_HEIGHT + sum(caveats.bounding_box()["height"] for caveats in page.locator(".limits").all())

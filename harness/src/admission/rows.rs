@@ -66,7 +66,7 @@ fn rows_of(findings: &Findings) -> Vec<(&'static str, String)> {
         if findings.proof.flushing == Flushing::Unread {
             rows.push((
                 "caution",
-                "that class is not read from the server; state its own with --durability".to_owned(),
+                "that durability class is assumed, and not read from the server; state the real one with --durability".to_owned(),
             ));
         }
     }

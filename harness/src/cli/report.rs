@@ -28,7 +28,7 @@ use crate::ui::{say, width};
 /// Arguments of `queuebench report`.
 #[derive(Debug, Args)]
 pub(super) struct Report {
-    /// A run's folder, or up to four to compare, each against the first; `latest` or an id is a run in reports/runs
+    /// A run's folder, or up to twelve to compare, each system against the first run that has it; `latest` or an id is a run in reports/runs
     #[arg(required = true, num_args = 1..=render::RUNS_MAX, value_name = "RUN")]
     runs: Vec<PathBuf>,
     /// Print this format instead of writing the report's files; md and html also compare several runs, or one with its baseline
@@ -129,7 +129,7 @@ impl Report {
     }
 }
 
-/// Compares each later run with the first.
+/// Compares each system with the first run that has it.
 fn compare(folders: &[RunFolder], format: Option<Format>, out: Option<PathBuf>) -> anyhow::Result<()> {
     if let Some(other) = format.filter(|format| !matches!(format, Format::Html | Format::Markdown)) {
         let message = format!("--format {other} takes one run; md and html compare several");
@@ -304,7 +304,7 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
         let flags: String = failed.iter().map(|gate| format!(" --forget-gate {}", quoted(gate))).collect();
         let path = quoted(&folder.path().display().to_string());
         say(&format!(
-            "The run now counts as failed, also in `runs`. To undo that: queuebench report {path}{flags}"
+            "The run now counts as failed, also in `queuebench runs`. To undo that: queuebench report {path}{flags}"
         ));
     }
     if failed.is_empty() && run.verdicts.delivery != Some(queuebench_model::DeliveryVerdict::Kept) {

@@ -1,6 +1,6 @@
 //! `queuebench runs` and `queuebench history`: list the stored runs, and chart a metric over them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
@@ -136,7 +136,9 @@ impl History {
         }
         match self.out {
             Some(path) => {
-                write(&path, &render::html_history(&rows)?)?;
+                let runs_folder = way_from_page(&path, &self.which.folder)
+                    .with_context(|| format!("cannot write {}", path.display()))?;
+                write(&path, &render::html_history(&rows, &runs_folder)?)?;
                 print(&path.display().to_string());
             }
             None => print(&history::to_text(&rows)),
@@ -145,6 +147,17 @@ impl History {
     }
 }
 
-fn write(path: &std::path::Path, text: &str) -> anyhow::Result<()> {
+/// The relative path from a page to a folder. Its links then still work after both were moved together.
+fn way_from_page(page: &Path, folder: &Path) -> std::io::Result<PathBuf> {
+    let page = std::path::absolute(page)?;
+    let from = page.parent().unwrap_or(&page).canonicalize()?;
+    let to = folder.canonicalize()?;
+    let shared = from.iter().zip(&to).take_while(|(one, other)| one == other).count();
+    let mut way = PathBuf::from_iter(from.iter().skip(shared).map(|_| ".."));
+    way.extend(to.iter().skip(shared));
+    Ok(way)
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

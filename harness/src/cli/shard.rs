@@ -150,7 +150,7 @@ fn orders(
                 _ => {}
             }
         }
-        crate::ui::say("stopping: the orders ended before the trial did");
+        crate::ui::say("stopping: the parent process closed its channel of commands before the trial ended");
         stop.cancel();
     });
     orders

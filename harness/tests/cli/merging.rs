@@ -112,7 +112,7 @@ fn a_shard_whose_orders_end_stops_its_load() {
                 .lines()
                 .find(|it| it.as_ref().unwrap().contains("progress"));
         }
-        assert_fails(&finish(shard, LIMIT), 130, "the orders ended");
+        assert_fails(&finish(shard, LIMIT), 130, "closed its channel of commands");
         let record = &json_in(dir.path(), "a/trial.json")["record"];
         assert_eq!(record["partial"], true);
         assert_eq!(record["trial"]["phases"].as_array().unwrap().len(), usize::from(has_begun));

@@ -242,7 +242,7 @@ fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
     let dir = profile("drain_deadline = '3s'", &[("own", troubled("raise gone", ""))]);
     assert_exit(&queuebench(dir.path(), &RUN), 1);
     assert_eq!(trial(dir.path(), 0)["delivery"]["lost"], 0);
-    assert!(page(dir.path()).contains("it no longer exists"));
+    assert!(page(dir.path()).contains("no longer exists"));
 }
 
 #[test]

@@ -27,14 +27,17 @@ fn an_error_names_the_flag() {
         ("--at nats=127.0.0.1:1 --results bills --match body --expect status=OK", "want PLACE=VALUE"),
         ("--at nats=127.0.0.1:1 --results bills --match body --expect body=", "want PLACE=VALUE"),
         ("--at nats=127.0.0.1:1 --results bills --match body --results-per-message 0", "at least 1"),
-        ("--at nats=127.0.0.1:1 --results * --match body.id", "--results covers where the messages go"),
+        (
+            "--at nats=127.0.0.1:1 --results * --match body.id",
+            "--results also matches where the messages are sent",
+        ),
         (
             "--at rabbitmq=127.0.0.1:1 --key a.{{id}} --results orders --results-key a.# --match key",
-            "--results-key covers",
+            "--results-key also matches",
         ),
         ("--at nats=127.0.0.1:1 --then retry@", "want NAME, NAME@GROUP or `none`"),
         ("--at nats=127.0.0.1:1 --then retry --then none", "--then cannot be `none` beside a stage"),
-        ("--at nats=127.0.0.1:1 --dead-letters *", "--dead-letters covers where the messages go"),
+        ("--at nats=127.0.0.1:1 --dead-letters *", "--dead-letters also matches where the messages are sent"),
         (
             "--at nats=127.0.0.1:1 --dead-letters dlt --drain-deadline 9s",
             "--timeout must be at least 1s, and below",

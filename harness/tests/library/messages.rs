@@ -36,7 +36,9 @@ async fn ids_count_through_all_producers_and_trials() {
     report.assert_exactly_once(jobs.iter().map(Job::id));
     report.assert_exactly_once(0..100);
     let complaint = complaint(&report, (1..100).chain([7, 7, 100]).collect());
-    for wanted in ["missing: 1 (ids 0)", "more than once: 1 (ids 7)", "never returned Ok: 1 (ids 100)"] {
+    for wanted in
+        ["missing: 1 (ids 0)", "more than once: 1 (ids 7)", "never returned Ok for them: 1 (ids 100)"]
+    {
         assert!(complaint.contains(wanted), "{complaint}");
     }
 }

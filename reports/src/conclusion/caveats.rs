@@ -132,7 +132,7 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
     }
 }
 
-/// Whether a short summary only names this note, because the answer or the table says most of it.
+/// Whether a terminal leaves this note to the page, because the answer or the table says most of it.
 pub(crate) fn is_routine(run: &Concluded, note: &Warning) -> bool {
     let concluded = note.subject.as_deref().and_then(|name| run.conclusion().subject(name));
     match note.code {
@@ -267,9 +267,11 @@ impl<'r> Question<'r> {
             }
             // It ends with its own advice.
             WarningCode::ClockToleranceExceeded => "",
-            WarningCode::OwnMessagesTimed => "Run it again: this version times every message.",
+            WarningCode::OwnMessagesTimed => {
+                "Run it again: today's queuebench measures the latency of every message."
+            }
             WarningCode::FaultNotApplied if !subject?.is_embedded() => {
-                "A fault needs a server that the run starts and that its target names; a link fault needs replicas."
+                "A fault's target must be a server that the run starts. A fault of the link between servers needs replicas."
             }
             _ => return None,
         };

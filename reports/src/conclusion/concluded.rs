@@ -64,6 +64,18 @@ pub(crate) struct Concluded {
     conclusion: Conclusion,
 }
 
+/// The trials from which a figure comes.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Origin {
+    /// The phase of this name in each trial, and the soak test of that phase.
+    Phase(String),
+    /// The curve at this rate.
+    Rate(f64),
+    /// The search for the highest rate.
+    Search,
+    WholeTrials,
+}
+
 impl Concluded {
     pub(crate) fn from_run(run: Run) -> Self {
         Self::with_points(run, Vec::new())
@@ -112,6 +124,10 @@ impl Concluded {
 
     pub(crate) fn gates(&self) -> &[GateVerdict] {
         &self.conclusion.gates.all
+    }
+
+    pub(crate) fn asked_gates(&self) -> &[crate::record::AskedGate] {
+        &self.run.asked
     }
 
     pub(crate) fn objective(&self) -> Option<&Objective> {

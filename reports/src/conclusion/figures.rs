@@ -69,10 +69,10 @@ impl<'r> Figures<'r> {
     pub(super) fn read(&self, trial: &Trial, phase: &Phase, metric: Metric) -> Reading {
         let metric = self.own(metric);
         if metric.is_end_to_end() && self.run.profile.only_publishes {
-            return Reading::unknown("nothing consumes during this load; limit the response time");
+            return Reading::unknown("nothing consumes during this load; set the limit on the response time");
         }
         if metric == Metric::Received && self.only_publishes() {
-            return Reading::unknown("nothing consumes during this load; limit throughput_per_s");
+            return Reading::unknown("nothing consumes during this load; set the limit on throughput_per_s");
         }
         self.observe(trial, phase, metric).read(self.subject, metric)
     }

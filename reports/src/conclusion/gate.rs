@@ -192,6 +192,10 @@ impl Gate {
         matches!(self.target, Target::Delivery(..)) || self.metric().is_some_and(is_of_failures)
     }
 
+    pub(super) fn operator(&self) -> Operator {
+        self.operator
+    }
+
     fn measure(&self, figures: &Figures<'_>) -> Measure {
         match self.target {
             Target::Phase(_, metric) if self.needs_consumers() && figures.only_publishes() => {
@@ -230,7 +234,7 @@ impl Gate {
             }
         }
         if places.is_empty() {
-            let phases = format!("{}, of which none is open", phases.join(", "));
+            let phases = format!("{}, of which none has a planned rate", phases.join(", "));
             return Err(GateError::MatchesNothing {
                 gate: self.text.clone(),
                 subjects: names.join(", "),

@@ -4,10 +4,10 @@
 //! It judges no difference itself. A figure is worse if [`Figure::compare`](super::table::Figure::compare) proves that, or if
 //! it has failed a gate against this baseline.
 
-use queuebench_model::{Interval, KeptUp, Metric, Model};
+use queuebench_model::{Interval, KeptUp, Metric, Model, Unit};
 
 use super::{
-    Concluded, DeliveryState, Subject,
+    Concluded, DeliveryState, Origin, Subject,
     gate::{differences_between, of_other_baseline},
     run_comparison::compare_across,
     statistics::is_decided,
@@ -50,8 +50,12 @@ pub(crate) struct MainChange {
     pub(crate) ratio: Option<f64>,
     pub(crate) ci95: Option<[f64; 2]>,
     pub(crate) outcome: Outcome,
+    /// `None` where a run has no trial of it.
+    pub(crate) origins: [Option<Origin>; 2],
     /// Whether the run's own answer ranks by this figure.
     is_ranked: bool,
+    /// Whether the user has set a limit on it in either run.
+    has_limit: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -156,7 +160,7 @@ impl<'r> RunChanges<'r> {
     }
 }
 
-/// The metric that is compared in each measured phase of the run, and then those of its events.
+/// The metrics that have a limit, the one that is compared in each measured phase of the run, and those of its events.
 fn measures(runs: [&Concluded; 2]) -> Vec<(Metric, String)> {
     let [baseline, run] = runs;
     let phases = run.measured_phases();
@@ -180,7 +184,21 @@ fn measures(runs: [&Concluded; 2]) -> Vec<(Metric, String)> {
             measures.push(event);
         }
     }
-    measures
+    let limited = limited_speeds(runs);
+    measures.retain(|measure| !limited.contains(measure));
+    [limited, measures].concat()
+}
+
+/// The latencies and rates of the later run's phases on which either run has a limit.
+fn limited_speeds(runs: [&Concluded; 2]) -> Vec<(Metric, String)> {
+    let mut all = Vec::new();
+    for (metric, phase) in runs.iter().rev().flat_map(|run| run.limited_metrics()) {
+        let is_speed = metric.is_latency() || metric.unit() == Unit::PerSecond;
+        if is_speed && runs[1].measured_phases().contains(&phase) && !all.contains(&(metric, phase.clone())) {
+            all.push((metric, phase));
+        }
+    }
+    all
 }
 
 fn rate_metric(runs: [&Concluded; 2], phase: &str) -> Metric {
@@ -251,13 +269,13 @@ impl<'r> SubjectChanges<'r> {
         leads
     }
 
-    /// The figure with the gravest of the outcomes that `is_wanted` accepts. Among equals, that is the one that moved
-    /// furthest, or the ranked one where a move means nothing.
+    /// The figure with the gravest of the outcomes that `is_wanted` accepts. Among equals, that is one with a limit,
+    /// and then the one that moved furthest, or the ranked one where a move means nothing.
     fn gravest(&self, is_wanted: impl Fn(Outcome) -> bool) -> Option<&MainChange> {
         let outcomes = self.figures.iter().map(|figure| figure.outcome);
         let outcome = outcomes.filter(|outcome| is_wanted(*outcome)).min()?;
         let prefers_ranked = outcome == Outcome::Alike || outcome.is_behind();
-        let is_preferred = |figure: &MainChange| prefers_ranked && figure.is_ranked;
+        let is_preferred = |figure: &MainChange| (figure.has_limit, prefers_ranked && figure.is_ranked);
         self.figures
             .iter()
             .filter(|figure| figure.outcome == outcome)
@@ -324,6 +342,8 @@ impl MainChange {
             ratio: comparison.as_ref().map(|found| found.ratio),
             ci95: comparison.and_then(|found| found.ci95),
             outcome,
+            origins: values.map(|value| value.map(|_| Origin::Phase(phase.to_owned()))),
+            has_limit: limited_speeds(runs).contains(&(metric, phase.to_owned())),
             is_ranked: ranked.first().is_some_and(|first| first.0 == metric && first.1 == phase),
         })
     }

@@ -83,12 +83,14 @@ impl Concluded {
         all.any(|breakdown| breakdown.others_us.count < MESSAGES_MIN * breakdown.parts as u64)
     }
 
-    /// Those of a subject's first trial with a part that stands out, or else of its first trial.
-    pub(crate) fn breakdowns<'r>(&self, subject: &'r Subject, phase: &str) -> Vec<&'r Breakdown> {
+    /// Those of each trial of a subject, with the trial's index.
+    pub(crate) fn breakdowns<'r>(&self, subject: &'r Subject, phase: &str) -> Vec<(u32, &'r Breakdown)> {
         let until = Until::for_metric(self.latency_metric(phase));
-        let of_phase =
-            |phase: &'r Phase| Vec::from_iter(phase.breakdowns.iter().filter(|it| Some(it.until) == until));
-        let trials = measured_as(subject.measured(), phase).map(|(_, phase)| of_phase(phase));
-        trials.min_by_key(|all| all.iter().all(|breakdown| breakdown.standing_out == 0)).unwrap_or_default()
+        let mut all = Vec::new();
+        for (trial, phase) in measured_as(subject.measured(), phase) {
+            let judged = phase.breakdowns.iter().filter(|breakdown| Some(breakdown.until) == until);
+            all.extend(judged.map(|breakdown| (trial.index, breakdown)));
+        }
+        all
     }
 }

@@ -25,7 +25,7 @@ mod vote;
 
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
 pub(crate) use calm::{describe_disturbance, describe_unmetered_work, is_busy};
-pub(crate) use changes::changes;
+pub(crate) use changes::{RUNS_FOR_CHANGE, changes};
 pub(crate) use comparison::{Costs, Rule, cost, interval_of, is_decided, verdict};
 pub(crate) use drift::{Levels, Trends, step_ranges, trends};
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};

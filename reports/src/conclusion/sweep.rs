@@ -72,6 +72,14 @@ pub fn write_axes(folder: &RunFolder, axes: &[Axis]) -> Result<(), FolderError> 
         .map(drop)
 }
 
+/// Whether the folder is that of a sweep's point.
+pub(crate) fn is_point(folder: &RunFolder) -> bool {
+    // A user may name the folder from within, as `3`.
+    let path = folder.path().canonicalize().unwrap_or_default();
+    let points = path.parent().filter(|parent| parent.ends_with(POINTS_FOLDER));
+    points.is_some_and(|points| points.with_file_name(FILE).exists())
+}
+
 pub fn is_sweep(folder: &RunFolder) -> bool {
     folder.path().join(FILE).exists()
 }
@@ -86,6 +94,8 @@ pub struct Sweep {
     pub(crate) points: Vec<Point>,
     /// The sweep's own, and then that of each point.
     records: Vec<record::Run>,
+    /// The text of its folder's profile.
+    pub(crate) profile_text: Option<String>,
 }
 
 #[derive(Debug)]
@@ -177,7 +187,10 @@ impl Sweep {
             };
             points.push((RunFolder::open(&folder.path().join(&name))?.record()?, name));
         }
-        Ok(Some(Self::from_records(folder.record()?, axes, points)))
+        Ok(Some(Self {
+            profile_text: folder.profile_text(),
+            ..Self::from_records(folder.record()?, axes, points)
+        }))
     }
 
     /// `stored` has the record and the folder of each point.
@@ -198,7 +211,13 @@ impl Sweep {
             records.push(record);
         }
         let of_points = points.iter().map(|point| point.run.conclusion().clone()).collect();
-        Self { whole: Concluded::with_points(Run::decode(&records[0]), of_points), axes, points, records }
+        Self {
+            whole: Concluded::with_points(Run::decode(&records[0]), of_points),
+            axes,
+            points,
+            records,
+            profile_text: None,
+        }
     }
 
     pub fn conclusion(&self) -> &Conclusion {

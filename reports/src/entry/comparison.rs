@@ -16,7 +16,7 @@ fn of_runs(runs: &[&record::Run]) -> Comparison {
     Comparison::of_runs(&Vec::from_iter(&runs))
 }
 
-/// Each later run against the first, for a terminal of `width` columns.
+/// Each system against the first run that has it, for a terminal of `width` columns.
 pub fn terminal(runs: &[&record::Run], width: usize) -> String {
     let summary = of_runs(runs).summary;
     let last_table = Vec::from_iter(summary.tables.last().map(|(_, table)| table.clone()));

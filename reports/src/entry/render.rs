@@ -2,7 +2,7 @@
 //!
 //! [`html`] renders one run, [`html_runs`] several side by side, and [`write_all`] every report file of a run's folder.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use queuebench_outputs::{
     export::{csv, markdown},
@@ -13,7 +13,10 @@ use super::concluded;
 use super::export::ExportError;
 pub use crate::views::runs::RUNS_MAX;
 use crate::{
-    conclusion::{Concluded, Curves, HEADROOM_FOLDER, sweep::Sweep},
+    conclusion::{
+        Curves, HEADROOM_FOLDER,
+        sweep::{Sweep, is_point},
+    },
     histograms::Histograms,
     record::{
         self,
@@ -23,8 +26,9 @@ use crate::{
         self,
         export::csv_rows,
         history::Row,
-        listings::{History, Index},
-        page::Page,
+        history_page::History,
+        listings::Index,
+        page::{Page, Surroundings},
         stored::StoredRun,
     },
     words::{run_comparison::Comparison, summary},
@@ -62,7 +66,10 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
 /// # Errors
 /// When the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &record::Run, histograms: &Histograms) -> Result<String, RenderError> {
-    Ok(html_page("page.html", &Page::from_run(&concluded(run), histograms, embedded(run)?, &[], None))?)
+    Ok(html_page(
+        "page.html",
+        &Page::from_run(&concluded(run), histograms, embedded(run)?, &Surroundings::default(), None),
+    )?)
 }
 
 /// The same with the search for headroom and the soak test, which have their own records in the run's `folder`. If
@@ -77,13 +84,17 @@ pub fn html_with_baseline(
     baseline: Option<&record::Run>,
 ) -> Result<String, RenderError> {
     let baseline = baseline.map(concluded);
-    let page =
-        Page::from_run(&concluded(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
+    let page = Page::from_run(
+        &concluded(run),
+        histograms,
+        embedded(run)?,
+        &surroundings(folder)?,
+        baseline.as_ref(),
+    );
     Ok(html_page("page.html", &page)?)
 }
 
-/// The stages that followed the rounds, as far as the folder has them.
-fn stages(folder: &RunFolder) -> Result<Vec<(&'static str, Concluded)>, FolderError> {
+fn surroundings(folder: &RunFolder) -> Result<Surroundings, FolderError> {
     let mut stages = Vec::new();
     for name in [HEADROOM_FOLDER, HOLD_FOLDER] {
         let path = folder.path().join(name);
@@ -91,7 +102,7 @@ fn stages(folder: &RunFolder) -> Result<Vec<(&'static str, Concluded)>, FolderEr
             stages.push((name, concluded(&RunFolder::open(&path)?.record()?)));
         }
     }
-    Ok(stages)
+    Ok(Surroundings { stages, profile_text: folder.profile_text(), is_point: is_point(folder) })
 }
 
 /// The record as JSON for a script element, escaped so that it cannot close the element.
@@ -101,7 +112,7 @@ fn embedded(run: &record::Run) -> Result<String, RenderError> {
 }
 
 /// Renders two to [`RUNS_MAX`] runs side by side. Subjects and phases are matched by name, and each figure of a later
-/// run is shown with its ratio to the first run's.
+/// run is shown with its ratio to that of the first run that has the subject.
 ///
 /// # Errors
 /// As [`html`].
@@ -120,18 +131,18 @@ pub fn html_index(runs: &[StoredRun]) -> Result<String, RenderError> {
     Ok(html_page("index.html", &Index::from_runs(runs))?)
 }
 
-/// Renders a metric over all runs, one chart per row.
+/// Renders a metric over all runs, one chart per row. `runs_folder` is the way from the page to the folder of the runs.
 ///
 /// # Errors
 /// As [`html`].
-pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
-    Ok(html_page("history.html", &History::from_rows(rows))?)
+pub fn html_history(rows: &[Row], runs_folder: &Path) -> Result<String, RenderError> {
+    Ok(html_page("history.html", &History::from_rows(rows, runs_folder))?)
 }
 
 /// The SVG files that `write_all` writes: name and content.
 #[cfg(test)]
 pub(crate) fn charts(run: &record::Run, histograms: &Histograms) -> Vec<(String, String)> {
-    Page::from_run(&concluded(run), histograms, String::new(), &[], None).chart_files()
+    Page::from_run(&concluded(run), histograms, String::new(), &Surroundings::default(), None).chart_files()
 }
 
 pub(super) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
@@ -168,7 +179,8 @@ pub fn write_all_with_baseline(
     let histograms = folder.histograms()?;
     let run = concluded(&record);
     let baseline = baseline.map(concluded);
-    let page = Page::from_run(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());
+    let page =
+        Page::from_run(&run, &histograms, embedded(&record)?, &surroundings(folder)?, baseline.as_ref());
     let summary = match &baseline {
         Some(baseline) => Comparison::with_baseline(&run, baseline).summary,
         None => summary::of_run(&run),

@@ -26,6 +26,8 @@ pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
 pub const REPORT_FILE: &str = "index.html";
 /// Name of the log in the folder.
 pub const LOG_FILE: &str = "log.txt";
+/// The profile that repeats the run.
+pub const PROFILE_FILE: &str = "profile.toml";
 
 /// Longest part of a profile's name that goes into a folder's name.
 const PROFILE_NAME_MAX: usize = 40;
@@ -177,6 +179,11 @@ impl RunFolder {
     /// The run's id, which becomes the folder's name.
     pub fn id(&self) -> &str {
         &self.id
+    }
+
+    /// `None` if the folder has no profile that can be read, as that of an early release.
+    pub(crate) fn profile_text(&self) -> Option<String> {
+        read_whole(&self.path().join(PROFILE_FILE)).ok()
     }
 
     /// Whether the run has not finished (or never will).

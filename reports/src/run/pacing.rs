@@ -27,7 +27,7 @@ impl Run {
         }
         let words = |pacing: Option<PacingFacts>| match pacing {
             Some(pacing) => pacing.to_string(),
-            None => "a thread of its own, as up to 0.1.3".to_owned(),
+            None => "a thread of its own, as in queuebench 0.1.3 and earlier".to_owned(),
         };
         Some(format!(
             "The baseline was paced by {}. This run was paced by {}. That alone changes latency and CPU per message.",
@@ -80,7 +80,7 @@ mod tests {
             found.map(|warning| warning.text.clone()).collect()
         };
         let released = warnings(run(None));
-        assert!(released[0].contains("up to 0.1.3") && released[0].contains("250 µs"), "{released:?}");
+        assert!(released[0].contains("0.1.3 and earlier") && released[0].contains("250 µs"), "{released:?}");
         let exact = warnings(run(Some(0)));
         assert!(exact.len() == 1 && exact[0].contains("a wake-up for each message"), "{exact:?}");
         assert_eq!(warnings(run(Some(250))), [""; 0]);

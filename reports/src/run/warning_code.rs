@@ -71,7 +71,7 @@ warning_codes! {
     /// The servers and queuebench share fewer than four cores. Expect more speed where each has its own.
     CoresShared: "cores-shared", "Shared cores";
     /// CPU and memory of the system could not be observed.
-    SubjectUnobserved: "subject-unobserved", "Cost unknown";
+    SubjectUnobserved: "subject-unobserved", "CPU and memory not measured";
     /// The system runs in the process of queuebench, so its CPU time and memory include those of queuebench.
     EmbeddedResources: "embedded-resources", "Cost includes queuebench";
     /// Something else kept the machine busy.

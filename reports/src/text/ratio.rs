@@ -64,6 +64,13 @@ pub(crate) fn between([low, high]: [f64; 2]) -> String {
     if first_side != second_side || first_side.is_empty() {
         return format!("{} to {}", against(low), against(high));
     }
+    // A percentage and a factor in one interval are hard to compare, so both become factors.
+    let (nearer, further) = if low < 1.0 { (1.0 / high, 1.0 / low) } else { (low, high) };
+    if let ((_, false), (factor, true)) = (number(nearer, Share::More), number(further, Share::More)) {
+        let digits = if nearer < 1.1 { 2 } else { 1 };
+        let word = if low < 1.0 { "lower" } else { "as high" };
+        return format!("{nearer:.digits$} to {factor} times {word}");
+    }
     // Put the smaller amount first, for either direction.
     let (from, to) = if low < 1.0 { (second, first) } else { (first, second) };
     let unit = |text: &str| text.rsplit_once(' ').map(|(_, unit)| unit.to_owned());
@@ -112,7 +119,7 @@ mod tests {
         assert_eq!(between([0.11, 0.2]), "5 to 9 times lower");
         assert_eq!(between([1.1, 1.3]), "10 to 30 % higher");
         assert_eq!(between([0.9, 1.3]), "10 % lower to 30 % higher");
-        assert_eq!(between([1.3, 2.0]), "30 % to 2 times higher");
+        assert_eq!(between([1.3, 2.0]), "1.3 to 2 times as high");
         assert_eq!(between([2.0, 2.0]), "2 times higher");
         assert_eq!(between([1e-8, 1e8]), "could be anything");
     }

@@ -1,6 +1,6 @@
 //! The chart of p95 against throughput, and the rows of `curve.csv`.
 
-use queuebench_model::Unit;
+use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     chart::{Chart, LoadCurve, LoadLine, LoadPoint, Plot, Width},
     export::csv::CurveRow,
@@ -27,7 +27,21 @@ pub(super) fn explanation(counted: Counted, has_work: bool) -> String {
     format!("From when {} was due until {end}. Lower is better. A band spans the trials.", counted.a())
 }
 
-pub(super) fn chart(id: &str, title: &str, curves: &Curves, palette: &Palette) -> Chart {
+/// The latency that a curve has.
+pub(super) fn metric(counted: Counted) -> Metric {
+    match counted {
+        Counted::Messages => Metric::EndToEndP95,
+        Counted::Operations => Metric::ResponseP95,
+    }
+}
+
+pub(super) fn chart(
+    id: &str,
+    title: &str,
+    curves: &Curves,
+    limit_us: Option<f64>,
+    palette: &Palette,
+) -> Chart {
     let line = |subject: &SubjectCurve| LoadLine {
         name: subject.name.clone(),
         ink: palette.ink(&subject.name),
@@ -36,7 +50,7 @@ pub(super) fn chart(id: &str, title: &str, curves: &Curves, palette: &Palette) -
     let plot = LoadCurve {
         lines: curves.subjects.iter().map(line).collect(),
         own_delay_us: curves.own_delay_us(),
-        limit_us: None,
+        limit_us,
         rate_title: format!("{} offered per second", curves.counted.many()),
         legend: ["kept up", "fell behind"],
     };

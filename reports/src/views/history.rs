@@ -63,6 +63,10 @@ pub struct Row {
 pub struct Point {
     /// Name of the run's folder.
     pub id: String,
+    /// What `--name` called the run.
+    pub name: Option<String>,
+    /// Whether the run has a page.
+    pub has_report: bool,
     /// UTC, RFC 3339.
     pub started_at: String,
     /// Version of the subject.
@@ -142,6 +146,8 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
         });
         row.points.push(Point {
             id,
+            name: run.name.clone(),
+            has_report: run.has_report,
             started_at: run.started_at.clone(),
             version: subject.version.clone(),
             interval,

@@ -9,19 +9,20 @@ use queuebench_outputs::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::change_table::{ColouredTable, coloured};
+use super::again::Again;
+use super::change_table::{ColouredTable, OnPage, coloured, compared_metrics};
 use super::{sections, stages, tables};
 use crate::{
     conclusion::{Concluded, FindingKind},
     histograms::Histograms,
     run::{Counted, PlannedPhase, Proof, WarningCode},
-    text::{count, distinct, plural, span, unquoted, when},
+    text::{count, distinct, plural, rate, span, unquoted, when},
     views::{chart::Section, palette::Palette},
     words::{
         answer::{describe_fault, none_lost, typical_results},
         columns::work_words,
         load::{message_size, only_operation},
-        run_comparison::Comparison,
+        run_comparison::{Comparison, LETTERS},
         summary,
     },
 };
@@ -65,11 +66,25 @@ pub(crate) struct Page {
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
     harness_overhead: Vec<(String, String)>,
-    trials: tables::Trials,
+    trials: Vec<tables::Trials>,
+    /// Empty without a baseline.
+    baseline_trials: Vec<tables::Trials>,
+    again: Again,
+    /// Whether the run is a point of a sweep, whose page is two folders up.
+    is_point: bool,
     profile: String,
     record: String,
     /// Each subject's palette index, for the script.
     places: String,
+}
+
+/// What a run's folder has beside its record.
+#[derive(Default)]
+pub(crate) struct Surroundings {
+    /// The records of the stages after the rounds, each with the name of its folder.
+    pub(crate) stages: Vec<(&'static str, Concluded)>,
+    pub(crate) profile_text: Option<String>,
+    pub(crate) is_point: bool,
 }
 
 /// The notes of one title.
@@ -81,13 +96,12 @@ pub(super) struct Notes {
 }
 
 impl Page {
-    /// `record` is the run's, ready for a script element. `stages` are the records of the stages after the rounds, each
-    /// with the name of its folder.
+    /// `record` is the run's, ready for a script element.
     pub(crate) fn from_run(
         run: &Concluded,
         histograms: &Histograms,
         record: String,
-        stages: &[(&str, Concluded)],
+        Surroundings { stages, profile_text, is_point }: &Surroundings,
         baseline: Option<&Concluded>,
     ) -> Self {
         let palette = Palette::for_runs([run]);
@@ -103,13 +117,20 @@ impl Page {
         summary.details.retain(|sentence| !placed.contains(sentence));
         let places: Vec<_> =
             run.subjects.iter().map(|subject| palette.place(&subject.name).to_string()).collect();
+        let compared = compared_metrics(&change_tables);
+        let mut on_page = vec![OnPage { letter: LETTERS[1], run, prefix: String::new() }];
+        on_page.extend(baseline.map(|run| OnPage {
+            letter: LETTERS[0],
+            run,
+            prefix: "baseline-".to_owned(),
+        }));
         Self {
             title: format!("{} · {} · queuebench", summary.title, run.profile.name),
             workload: workload(run),
             load: load(run),
             typical_results: typical_results(run),
             meta: meta(run),
-            change_tables: coloured(change_tables, &palette),
+            change_tables: coloured(change_tables, &on_page, &palette),
             first,
             stages: stages.iter().map(|(id, stage)| stages::follow_up(id, stage, &palette)).collect(),
             objective: run.objective().map(|objective| tables::objective(run, objective, &palette)),
@@ -132,7 +153,10 @@ impl Page {
             settings: tables::settings(run, &palette),
             environment: tables::environment(run),
             harness_overhead: tables::harness_overhead(run),
-            trials: tables::trials(run, &palette),
+            trials: tables::trials(run, &palette, &compared),
+            baseline_trials: baseline.map(|run| tables::trials(run, &palette, &compared)).unwrap_or_default(),
+            again: Again::from_profile(run, profile_text.as_deref()),
+            is_point: *is_point,
             profile: format!("{:#}", run.profile.as_written),
             record,
             places: places.join(","),
@@ -169,9 +193,11 @@ pub(super) fn load(run: &Concluded) -> String {
         _ => None,
     };
     let mut facts = Vec::new();
-    facts.extend(
-        ["payload", "keys"].iter().filter_map(|key| Some(format!("{} {key}", word(&workload[key])?))),
-    );
+    for key in ["payload", "keys"] {
+        facts.extend(
+            word(&workload[key]).map(|word| format!("{} {key}", if word == "none" { "no" } else { &word })),
+        );
+    }
     facts.extend(clients(run));
     facts.extend(of_workload(run, "partitions").map(|partitions| plural(partitions, "partition")));
     let work = &run.profile.work;
@@ -191,7 +217,11 @@ pub(super) fn load(run: &Concluded) -> String {
         run.profile.phases.iter().filter(|phase| phase.is_measured)
     {
         let load = match (&phase["rate"], &phase["in_flight"]) {
-            (Value::String(rate), _) => rate.clone(),
+            // A record has 18.98/s as 68328/h.
+            (Value::String(_), _) if let Some(per_s @ 1.0..) = run.asked_per_s(name) => {
+                format!("{}/s", rate(per_s))
+            }
+            (Value::String(written), _) => written.clone(),
             (Value::Object(rate), _) if rate.contains_key("from") => {
                 let end = |key: &str| rate.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
                 format!("{} to {}", end("from"), end("to"))
@@ -314,7 +344,7 @@ fn delivery_in_words(run: &Concluded) -> String {
     } else if is_broken {
         "a guarantee was broken".to_owned()
     } else if conclusion.has(FindingKind::AllowedWitnessLoss) {
-        "messages of a control queue were lost".to_owned()
+        "messages were lost that waited unread in a separate control queue".to_owned()
     } else {
         terms.nothing_lost.to_owned()
     }

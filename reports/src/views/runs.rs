@@ -1,4 +1,4 @@
-//! The page of several runs side by side, each later run compared with the first.
+//! The page of several runs side by side, each system compared with the first run that has it.
 
 use queuebench_model::{Interval, Metric};
 use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Ink, LoadCurve, Plot, Width};
@@ -6,7 +6,7 @@ use queuebench_outputs::summary::Summary;
 use serde::Serialize;
 
 use super::{
-    change_table::{ColouredTable, coloured},
+    change_table::{ColouredTable, OnPage, coloured, compared_metrics},
     page::{Notes, notes},
     sections::{percentile_points, rarest},
     tables,
@@ -44,19 +44,21 @@ pub(crate) struct Page {
     notes: Vec<Notes>,
     /// The curves of all runs in one chart.
     curves: Option<Section>,
-    /// The table of the answer: one for each later run.
+    /// The table of the answer: one for each pair of runs.
     change_tables: Vec<ColouredTable>,
     differences: Vec<Vec<String>>,
     tables: Vec<PhaseTable>,
     sections: Vec<Section>,
+    /// Those of each run.
+    trials: Vec<Vec<tables::Trials>>,
     records: Vec<String>,
 }
 
-/// A later run against the first in one phase.
+/// A later run against an earlier one in one phase.
 #[derive(Debug, Serialize)]
 struct PhaseTable {
     phase: String,
-    letter: &'static str,
+    letters: [&'static str; 2],
     rows: Vec<Row>,
 }
 
@@ -81,8 +83,22 @@ struct LabelledRun<'r> {
     histograms: &'r Histograms,
 }
 
-/// A later run and its figures against the first.
-type Compared = (&'static str, Vec<RunComparison>);
+/// An earlier and a later run, and the figures of the systems that the earlier one is the first to have.
+type Compared<'r> = ([LabelledRun<'r>; 2], Vec<RunComparison>);
+
+fn compared<'r>(runs: &[LabelledRun<'r>]) -> Vec<Compared<'r>> {
+    let mut all = Vec::new();
+    for (index, later) in runs.iter().enumerate() {
+        for (earlier_index, earlier) in runs[..index].iter().enumerate() {
+            let mut found = earlier.run.compared_with(later.run);
+            found.retain(|one| {
+                runs[..earlier_index].iter().all(|other| other.run.subject(&one.subject).is_none())
+            });
+            all.push(([*earlier, *later], found));
+        }
+    }
+    all
+}
 
 impl Page {
     /// `records` are those of the runs, each ready for a script element.
@@ -91,30 +107,37 @@ impl Page {
         let runs: Vec<LabelledRun<'_>> =
             letters.map(|(letter, (run, histograms))| LabelledRun { letter, run, histograms }).collect();
         let palette = Palette::for_runs(runs.iter().map(|one| one.run));
-        let compared: Vec<Compared> =
-            runs.iter().skip(1).map(|one| (one.letter, runs[0].run.compared_with(one.run))).collect();
+        let compared = compared(&runs);
         let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
         let mut tables = Vec::new();
         for phase in &phases {
-            for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
+            for (pair, found) in &compared {
                 let of_phase = found.iter().filter(|c| c.phase == *phase);
-                let rows: Vec<Row> = of_phase.map(|c| row([runs[0].run, later.run], c, &palette)).collect();
+                let rows: Vec<Row> = of_phase.map(|c| row(pair.map(|one| one.run), c, &palette)).collect();
                 if !rows.is_empty() {
-                    let mut phase = format!("{phase}: {}", runs[0].run.load_of(phase));
-                    if compared.len() > 1 {
-                        phase.push_str(&format!(", {letter} against A"));
+                    let letters = pair.map(|one| one.letter);
+                    let mut phase = format!("{phase}: {}", pair[0].run.load_of(phase));
+                    if runs.len() > 2 {
+                        phase.push_str(&format!(", {} against {}", letters[1], letters[0]));
                     }
-                    tables.push(PhaseTable { phase, letter, rows });
+                    tables.push(PhaseTable { phase, letters, rows });
                 }
             }
         }
         let Comparison { summary, tables: change_tables } =
             Comparison::of_runs(&Vec::from_iter(runs.iter().map(|one| one.run)));
+        let metrics = compared_metrics(&change_tables);
+        let on_page = Vec::from_iter(runs.iter().map(|one| OnPage {
+            letter: one.letter,
+            run: one.run,
+            prefix: format!("{}-", one.letter),
+        }));
         Self {
+            trials: runs.iter().map(|one| tables::trials(one.run, &palette, &metrics)).collect(),
             title: format!("{} · queuebench", summary.title),
             notes: notes(&summary.notes),
             summary,
-            change_tables: coloured(change_tables, &palette),
+            change_tables: coloured(change_tables, &on_page, &palette),
             curves: curves(&runs, &palette),
             differences: differences(&runs),
             tables,
@@ -162,7 +185,7 @@ fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
     let mut joined: Option<Chart> = None;
     for LabelledRun { letter, run, .. } in runs.iter().rev() {
         let Some(curves) = run.curves() else { continue };
-        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, palette).with_caption("");
+        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, None, palette).with_caption("");
         let Plot::LoadCurve(LoadCurve { lines, .. }) = &mut chart.plot else { continue };
         for line in lines.iter_mut() {
             if joined.is_some() {
@@ -189,13 +212,15 @@ fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
 
 fn sections(
     runs: &[LabelledRun<'_>],
-    compared: &[Compared],
+    compared: &[Compared<'_>],
     phases: &[&str],
     palette: &Palette,
 ) -> Vec<Section> {
     let by_phase = |id, metric| {
         let of_phase = |(index, phase): (usize, &&str)| {
-            let all = compared.iter().flat_map(|(letter, found)| found.iter().map(move |one| (*letter, one)));
+            let all = compared
+                .iter()
+                .flat_map(|(pair, found)| found.iter().map(|one| (pair.map(|run| run.letter), one)));
             let found: Vec<_> = all.filter(|(_, one)| one.phase == *phase && one.metric == metric).collect();
             (!found.is_empty()).then(|| dots_of(&format!("chart-{id}-{index}"), phase, &found, palette))
         };
@@ -218,7 +243,7 @@ fn sections(
     [end_to_end, response, throughput, finished, percentiles].into_iter().flatten().collect()
 }
 
-fn dots_of(id: &str, phase: &str, compared: &[(&str, &RunComparison)], palette: &Palette) -> Chart {
+fn dots_of(id: &str, phase: &str, compared: &[([&str; 2], &RunComparison)], palette: &Palette) -> Chart {
     let medians = compared.iter().flat_map(|(_, c)| [c.first.median, c.second.median]);
     let metric = compared[0].1.metric;
     let scale = Scale::for_values(metric.unit(), medians);
@@ -231,8 +256,8 @@ fn dots_of(id: &str, phase: &str, compared: &[(&str, &RunComparison)], palette: 
     let mut rows: Vec<Dot> = Vec::new();
     for subject in distinct(compared.iter().map(|(_, c)| &c.subject)) {
         let of_subject: Vec<_> = compared.iter().filter(|(_, c)| c.subject == subject).collect();
-        rows.push(row("A", of_subject[0].1.first, subject));
-        rows.extend(of_subject.iter().map(|(letter, c)| row(letter, c.second, subject)));
+        rows.push(row(of_subject[0].0[0], of_subject[0].1.first, subject));
+        rows.extend(of_subject.iter().map(|([_, letter], c)| row(letter, c.second, subject)));
     }
     let title = format!("{}, {phase}, run by run", metric.title());
     let description = "A dot for each system and run, with its interval.";

@@ -2,15 +2,15 @@
 
 use queuebench_model::{Interval, Metric, Model, NOISE_THRESHOLD, Unit};
 use queuebench_outputs::{
-    axis::Axis,
-    chart::{Chart, Dot, Dots, Ink, Plot},
+    axis::{Axis, latency_tick},
+    chart::{Chart, Dot, Dots, Estimate, Ink, Plot},
 };
 
 use crate::{
     conclusion::{Concluded, Group, Subject},
     histograms::Histograms,
     run::Counted,
-    text::{self, and, bounds, capitalized, count, or_dash, plural},
+    text::{self, Scale, and, bounds, capitalized, count, or_dash, plural},
     views::{
         chart::{Section, estimate, extent, section, tick_of},
         curve,
@@ -33,6 +33,7 @@ mod replay;
 mod scaling;
 mod violation;
 
+pub(super) use capacity::table_of_search;
 pub(super) use latency::{percentile_points, rarest};
 
 /// All charts of a run.
@@ -86,11 +87,16 @@ pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -
     Charts { first, sections: drawn }
 }
 
-/// The charts of a search or of events, for a run within a run. They need no histograms.
+/// The charts of a search, or else those over time, for a run within a run. They need no histograms.
 pub(super) fn of_stage(run: &Concluded, palette: &Palette) -> Option<Section> {
     let histograms = &Histograms::default();
     let sections = Sections { run, histograms, palette, groups: run.groups() };
-    sections.capacity().or_else(|| sections.events())
+    let over_time = || sections.lag().or_else(|| sections.events()).or_else(|| sections.over_time());
+    sections.capacity().or_else(over_time)
+}
+
+fn p95_metric(is_end_to_end: bool) -> Metric {
+    if is_end_to_end { Metric::EndToEndP95 } else { Metric::ResponseP95 }
 }
 
 struct Sections<'a> {
@@ -115,6 +121,26 @@ impl Sections<'_> {
             [] | [_] => String::new(),
             groups => format!(" Compare within one durability class: {}.", groups.join("; ")),
         }
+    }
+
+    /// The line for a chart of this latency, in one phase or in all.
+    fn limit_line(&self, phase: Option<&str>, metric: Metric) -> Option<(f64, String)> {
+        let us = self.run.drawn_limit(phase, metric)?;
+        Some((us, format!("limit {}", latency_tick(us))))
+    }
+
+    /// The line for a chart that has several percentiles, or stands for them. It names the one that is limited.
+    fn percentile_limit_line(&self, phase: Option<&str>, is_end_to_end: bool) -> Option<(f64, String)> {
+        let mut metrics = Vec::from_iter(self.run.limited_metrics().into_iter().map(|(metric, _)| metric));
+        metrics.retain(|metric| {
+            metric.is_latency()
+                && if is_end_to_end { metric.is_end_to_end() } else { metric.is_response_time() }
+        });
+        metrics.sort_by_key(|metric| metric.quantile() != Some(0.95));
+        metrics.into_iter().find_map(|metric| {
+            let us = self.run.drawn_limit(phase, metric)?;
+            Some((us, format!("limit of {}: {}", metric.title(), latency_tick(us))))
+        })
     }
 
     /// Whether the names leave room for four charts in a row.
@@ -172,6 +198,14 @@ impl Sections<'_> {
         }
         let mut dots = Dots { headings, ..Dots::new(rows, tick_of(metric.unit())) };
         dots.axis = axis.unwrap_or(dots.axis);
+        if let Some(limit) = self.run.drawn_limit(Some(phase), metric) {
+            let plotted = if metric.unit() == Unit::Bytes { limit / scale.factor } else { limit };
+            let figures = dots.rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values);
+            if !(dots.axis.low..dots.axis.high).contains(&plotted) {
+                dots.axis = Axis::for_values(figures.chain([plotted]));
+            }
+            dots.limit = Some((plotted, format!("limit {}", Scale::alone(metric.unit(), limit))));
+        }
         if metric.is_cost() && self.has_short_names() {
             dots.in_a_row = 4;
         }
@@ -193,7 +227,10 @@ impl Sections<'_> {
                 metrics.iter().filter_map(move |metric| subject.figure(phase, *metric))
             })
         });
-        Axis::for_values(intervals.flat_map(extent))
+        let limits = phases
+            .iter()
+            .flat_map(|phase| metrics.iter().filter_map(|metric| self.run.drawn_limit(Some(phase), *metric)));
+        Axis::for_values(intervals.flat_map(extent).chain(limits))
     }
 
     /// One chart for each phase, all on one axis.
@@ -214,7 +251,9 @@ impl Sections<'_> {
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
         let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
-        let chart = curve::chart("chart-curve", curve::TITLE, curves, self.palette).with_caption("");
+        let limit_us = self.run.drawn_limit(None, curve::metric(self.run.counted));
+        let chart =
+            curve::chart("chart-curve", curve::TITLE, curves, limit_us, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])
     }
 

@@ -9,12 +9,10 @@ use queuebench_outputs::{
     summary::SummaryTable,
 };
 
-use super::{curve, page, stages};
+use super::{again::Again, curve, page, stages};
 use crate::{
-    conclusion::{
-        gate::Slo,
-        sweep::{self, Measure, Point, Slice, Sweep},
-    },
+    conclusion::sweep::{self, Measure, Point, Slice, Sweep},
+    record::folder::REPORT_FILE,
     text::{and, bounds, capitalized, plural, when},
     views::{
         chart::{estimate, extent, tick_of, with_direction},
@@ -51,13 +49,12 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
             settings => Serde(sweep.settings_of(name, |_| None).unwrap_or_default()),
         }
     });
-    let points = (1..).zip(&sweep.points).map(|(number, point)| {
-        stages::point(
-            &format!("point-{number}"),
-            &sweep::label(&sweep.axes, &point.values),
-            &point.run,
-            &palette,
-        )
+    let columns = points::columns(sweep);
+    let tabled = Vec::from_iter(columns.iter().map(|(measure, scale)| (measure.metric, *scale)));
+    let points = sweep.points.iter().map(|point| {
+        let title = sweep::label(&sweep.axes, &point.values);
+        let link = format!("{}/{REPORT_FILE}", point.folder);
+        stages::point(&points::id(point), &title, &link, &point.run, &tabled, &palette)
     });
     let (mut drawn, mut secondary) = (sweep.leading(), sweep.secondary());
     // Charts stand in pairs, and the tail fills a free place.
@@ -74,7 +71,8 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         verdicts => Serde(Vec::from_iter(sweep.verdict_tables().map(|(title, table)| plain_table(title, table)))),
         curves => Serde(curve_charts(sweep)),
         leading => Serde(charts(sweep, &drawn, "sweep")),
-        table => points::table(sweep, &palette),
+        table => points::table(sweep, &columns, &palette),
+        again => Serde(Again::from_profile(whole, sweep.profile_text.as_deref())),
         secondary => Serde(charts(sweep, &secondary, "more")),
         load => Serde(sweep.each().next().map(page::load)),
         subjects => subjects.collect::<Value>(),
@@ -113,7 +111,8 @@ fn curve_charts(sweep: &Sweep) -> Vec<Chart> {
         } else {
             format!("chart-curve-{}", charts.len() + 1)
         };
-        charts.push(curve::chart(&id, &title, &curves, &palette));
+        let limit_us = sweep.each().find_map(|run| run.drawn_limit(None, curve::metric(curves.counted)));
+        charts.push(curve::chart(&id, &title, &curves, limit_us, &palette));
     }
     charts
 }
@@ -161,9 +160,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
             figures: slice.points.iter().map(figure).collect(),
         }
     };
-    let objective = sweep.objective().filter(|objective| objective.phase == measure.phase);
-    let mut conditions = objective.iter().flat_map(|objective| &objective.conditions);
-    let limit = conditions.find(|slo| slo.metric() == measure.metric).map(Slo::limit);
+    let limit = sweep.each().find_map(|run| run.drawn_limit(Some(&measure.phase), measure.metric));
     let axis = &sweep.axes[0];
     SweepPlot {
         key: axis.key.clone(),

@@ -5,7 +5,7 @@ use queuebench_model::{Metric, Unit};
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, Objective, ObjectiveResult, Subject},
+    conclusion::{Concluded, Mark, Objective, ObjectiveResult, Origin, Subject},
     run::provisioner,
     text::{Figure, capitalized},
     views::palette::Palette,
@@ -18,6 +18,7 @@ use crate::{
         hold,
         key_settings::{decisive_settings, key_settings},
         load::{brief_load, column_scale, failed_note, is_leading, megabytes_per_s, range_cell, rate_unit},
+        marks::other_miss,
         summary_table::{State, delivery},
         title::{description, origin},
     },
@@ -39,7 +40,7 @@ pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};
 pub(super) use parts::parts;
 pub(super) use settings::{Settings, environment, harness_overhead, memory, settings};
-pub(super) use trials::{Trials, trials};
+pub(super) use trials::{Trials, target, trials};
 
 /// The table right below the answer.
 #[derive(Debug, Serialize)]
@@ -117,8 +118,10 @@ struct Cell {
     /// The figure in another unit.
     aside: Option<String>,
     flag: Option<String>,
-    /// Whether a gate on this figure failed.
-    has_failed: bool,
+    /// Whether this figure missed a limit of the user's.
+    is_missed: bool,
+    /// The figure that missed one in its place, like `3.01 s in trial 2`.
+    other_miss: Option<String>,
 }
 
 /// The name cell of a subject.
@@ -157,15 +160,14 @@ pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
 
 fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
     let plain = |value| Figure { value, interval: None };
-    // The first phase stands for a figure of the whole trial.
-    let of_trial = || row_id(run, subject, "");
+    let link = |origin| target(run, subject, &origin);
     match column {
         Column::Capacity => {
             let CapacityCell { value, interval, flag, .. } =
                 CapacityCell::for_subject(run, subject).unwrap_or_default();
             Cell {
                 figure: Some(Figure { value, interval }),
-                href: of_trial(),
+                href: link(Origin::Search),
                 flag: flag.map(str::to_owned),
                 ..Cell::default()
             }
@@ -178,12 +180,9 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 figure: range_cell(run, subject, phase, *metric)
                     .map(plain)
                     .or(interval.map(|interval| column_scale(run, phase, *metric).figure(&interval))),
-                href: row_id(run, subject, phase),
-                has_failed: run.gates().iter().map(|verdict| &verdict.result).any(|gate| {
-                    !gate.holds
-                        && (&gate.subject, &gate.phase) == (&subject.name, phase)
-                        && gate.metric == metric.key()
-                }),
+                href: link(Origin::Phase(phase.clone())),
+                is_missed: run.mark(subject, phase, *metric) == Mark::Missed,
+                other_miss: other_miss(run, subject, phase, *metric),
                 aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
                 flag: behind_note(run, subject, phase, *metric)
                     .filter(|_| subject.row(phase).unsent_share.is_none())
@@ -196,29 +195,36 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
             let (value, drift) = hold::cell(run, subject, phase, *metric).unzip();
             Cell {
                 figure: value.map(plain),
-                href: "drift".to_owned(),
+                href: link(Origin::Phase(
+                    subject.hold.as_ref().map_or(phase, |hold| &hold.trend.phase).clone(),
+                )),
+                is_missed: run.hold_misses_limit(subject, *metric),
                 flag: drift.flatten().map(str::to_owned),
                 ..Cell::default()
             }
         }
         Column::Backlog(column) => Cell {
             figure: column.cell(run, subject).map(plain),
-            href: "replay".to_owned(),
+            href: link(Origin::WholeTrials),
             ..Cell::default()
         },
-        Column::Lag(column) => {
-            Cell { figure: column.cell(run, subject).map(plain), href: "lag".to_owned(), ..Cell::default() }
-        }
-        Column::Program(column) => {
-            Cell { figure: column.cell(subject).map(plain), href: of_trial(), ..Cell::default() }
-        }
+        Column::Lag(column) => Cell {
+            figure: column.cell(run, subject).map(plain),
+            href: link(Origin::WholeTrials),
+            ..Cell::default()
+        },
+        Column::Program(column) => Cell {
+            figure: column.cell(subject).map(plain),
+            href: link(Origin::WholeTrials),
+            ..Cell::default()
+        },
         Column::Curve(column) => {
-            let Some(CurveCell { value, interval, aside, .. }) = column.cell(run, subject) else {
+            let Some(CurveCell { value, interval, aside, rate_per_s, .. }) = column.cell(run, subject) else {
                 return Cell::default();
             };
             Cell {
                 figure: Some(Figure { value, interval }),
-                href: "curve".to_owned(),
+                href: link(Origin::Rate(rate_per_s)),
                 aside,
                 ..Cell::default()
             }
@@ -275,7 +281,13 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
 /// The table of an objective, with what the page adds to each row.
 pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palette) -> Value {
     let row = |(subject, judgement): (&Subject, &ObjectiveResult)| {
-        context! { setup => Serde(Setup::from_subject(run, subject, palette)), verdict => Serde(judgement.verdict) }
+        let targets = objective.origins(run, subject, judgement);
+        let targets = targets.iter().map(|origin| Some(target(run, subject, origin.as_ref()?)));
+        context! {
+            setup => Serde(Setup::from_subject(run, subject, palette)),
+            verdict => Serde(judgement.verdict),
+            targets => Serde(Vec::from_iter(targets)),
+        }
     };
     context! {
         table => Serde(objective.table(run)),
@@ -315,7 +327,7 @@ fn short_load(run: &Concluded, phase: &str) -> String {
 }
 
 /// A warning label for a figure. Of the figures of one phase, only the leading ones carry it.
-fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
+pub(super) fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
     if metric == Metric::RssPeak {
         subject.memory_note()
     } else if !is_leading(run, phase, metric) {
@@ -346,11 +358,4 @@ fn promise(run: &Concluded, subject: &Subject) -> String {
             promise.delivery.clone()
         }
     })
-}
-
-/// The id of a subject's rows in the table of trials. Another name than that of a measured phase gives the first.
-fn row_id(run: &Concluded, subject: &Subject, phase: &str) -> String {
-    let subject = run.subjects.iter().position(|other| other.name == subject.name).unwrap_or(0);
-    let phase = run.measured_phases().iter().position(|name| name == phase).unwrap_or(0);
-    format!("data-{subject}-{phase}")
 }

@@ -63,6 +63,8 @@ pub(crate) struct Sentences {
     pub(crate) first: Vec<Line>,
     /// The answer to the run's question.
     reply: Vec<Line>,
+    /// Whether the reply begins with the verdict on an objective.
+    has_verdict: bool,
     /// Who did not carry the load and who did, if the reply had no room for it. It follows the reply all the same.
     owed: Vec<Line>,
     /// That nothing was lost, where that is proven.
@@ -75,7 +77,14 @@ pub(crate) struct Sentences {
 
 impl Sentences {
     pub(crate) fn lines(&self) -> Vec<Line> {
-        top(&self.first, &self.reply, self.closing)
+        let Some((verdict, reply)) = self.reply.split_first().filter(|_| self.has_verdict) else {
+            return top(&self.first, &self.reply, self.closing);
+        };
+        // Only what has failed the run, or is graver than that, goes before the verdict on an objective.
+        let place = self.first.iter().rposition(|line| line.is_failure).map_or(0, |last| last + 1);
+        let mut first = self.first.clone();
+        first.insert(place, verdict.clone());
+        top(&first, reply, self.closing)
     }
 
     /// All other sentences.
@@ -154,6 +163,7 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     all.findings.extend(program::jobs(run));
     if let Some(objective) = run.objective() {
         let is_failure = run.conclusion().ending == Ending::ObjectiveNotMet;
+        all.has_verdict = true;
         all.reply.push(Line { is_failure, ..objective.headline(run).into() });
         all.findings.extend(objective.explanations(run));
     }

@@ -17,7 +17,7 @@ mod replay;
 mod service;
 
 pub(crate) use capacity::CapacityCell;
-pub(crate) use curve::{CurveCell, CurveColumn};
+pub(crate) use curve::{CurveCell, CurveColumn, curve_scale};
 pub(crate) use program::ProgramColumn;
 pub(crate) use replay::{BacklogColumn, behind_note, phase_heading};
 pub(crate) use service::LagColumn;

@@ -247,7 +247,7 @@ impl Located<'_> {
         let name = self.name();
         let what = match finding.kind {
             FindingKind::PromiseBroken => format!("{name} broke its {}", finding.counted.promise()),
-            FindingKind::UpgradeRefused => format!("{name} failed to change its release"),
+            FindingKind::UpgradeRefused => format!("{name} failed to change its version"),
             FindingKind::QueueGone => format!("{name} came back without its queue"),
             FindingKind::Rejections => format!("{name} rejected {}", finding.counted.many()),
             FindingKind::CallsFailed => format!("Calls of {name} failed"),
@@ -275,10 +275,10 @@ impl Located<'_> {
             FindingKind::PromiseBroken if finding.detail == Detail::BrokenByLoss => loss,
             FindingKind::PromiseBroken => format!("{loss}, and {broke}"),
             FindingKind::UpgradeRefused if finding.out_of == Some(1) => {
-                format!("{name} failed to change its release{at}")
+                format!("{name} failed to change its version{at}")
             }
             FindingKind::UpgradeRefused => {
-                format!("{name} failed to change its release in {share} trials{at}")
+                format!("{name} failed to change its version in {share} trials{at}")
             }
             FindingKind::Upgrade => {
                 finding.upgrade.as_ref().map(|result| upgrade::clause(name, result, at)).unwrap_or_default()

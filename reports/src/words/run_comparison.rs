@@ -1,4 +1,4 @@
-//! The answer of a comparison of runs, each against the first. The terminal, Markdown and the pages all show this one.
+//! The answer of a comparison of runs, which holds each system against the first run that has it. The terminal, Markdown and the pages all show this one.
 
 use indexmap::IndexMap;
 use queuebench_outputs::summary::{self, ComparedRun, Line, Log, Note, Summary};
@@ -9,7 +9,7 @@ use super::{
     title::subject_names,
 };
 use crate::{
-    conclusion::{Caveat, Concluded, Outcome, RunChanges, SubjectChanges, place},
+    conclusion::{Caveat, Concluded, Outcome, RunChanges, Subject, SubjectChanges, place},
     run::WarningCode,
     text::{and, capitalized, when},
 };
@@ -18,8 +18,8 @@ pub(crate) use table::ChangeTable;
 mod lines;
 mod table;
 
-/// They stand for the runs where a name has no room, as in a chart. More than four are hard to tell apart there.
-pub(crate) const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
+/// They stand for the runs where a name has no room, as in a chart. A history suits more runs.
+pub(crate) const LETTERS: [&str; 12] = ["A", "B", "C", "D", "E", "F", "G", "H", "I", "J", "K", "L"];
 
 /// A run under the words that name it in a sentence.
 struct Named<'r> {
@@ -28,6 +28,14 @@ struct Named<'r> {
     label: String,
     /// The same above a column.
     heading: String,
+    letter: &'static str,
+}
+
+/// A later run against an earlier one, in the systems that the earlier one is the first to have.
+struct Pair<'c> {
+    baseline: &'c Named<'c>,
+    later: &'c Named<'c>,
+    changes: RunChanges<'c>,
 }
 
 /// The words of a comparison.
@@ -38,7 +46,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// Of one to four runs. The first is the baseline.
+    /// Of at most as many runs as there are [`LETTERS`].
     pub(crate) fn of_runs(runs: &[&Concluded]) -> Self {
         Self::from_named_runs(&named(runs, "the new run"))
     }
@@ -68,27 +76,25 @@ impl Comparison {
         let Some((baseline, later)) = runs.split_first() else {
             return Self { summary: Summary::default(), tables: Vec::new() };
         };
-        let changes: Vec<_> =
-            later.iter().map(|one| (one, RunChanges::between(baseline.run, one.run))).collect();
-        let mut tables: Vec<_> = changes
-            .iter()
-            .map(|(one, changes)| ChangeTable::from_changes([baseline, one], changes))
-            .collect();
+        let pairs = pairs(runs);
+        let mut tables: Vec<_> = pairs.iter().map(ChangeTable::from_pair).collect();
         tables.retain(|table| !table.rows.is_empty());
-        let (lines, findings) = lines::all(baseline, &changes);
+        let (lines, findings) = lines::all(runs, &pairs);
         let (of_runs, notes) = caveats_and_notes(runs);
-        let caveats =
-            [differences(baseline, &changes), of_runs, Vec::from_iter(not_decided(baseline, &changes))]
-                .concat();
+        let caveats = [differences(&pairs), of_runs, Vec::from_iter(not_decided(&pairs))].concat();
         let summary = Summary {
-            title: title(baseline, later),
+            title: if pairs.iter().all(|pair| pair.baseline.letter == baseline.letter) {
+                title(baseline, later)
+            } else {
+                format!("{} runs compared", runs.len())
+            },
             lines,
             caveats: caveats
                 .into_iter()
                 .map(|Caveat { title, text }| summary::Caveat { title, text })
                 .collect(),
             logs: later.iter().flat_map(logs_of).collect(),
-            runs: runs.iter().zip(LETTERS).map(|(one, letter)| legend(one, letter)).collect(),
+            runs: runs.iter().map(legend).collect(),
             tables: tables.iter().map(|table| (None, table.plain())).collect(),
             details: findings.clone(),
             findings,
@@ -101,6 +107,34 @@ impl Comparison {
     }
 }
 
+/// Holds each later run against the earlier ones that are the first to have one of its systems.
+fn pairs<'c>(runs: &'c [Named<'c>]) -> Vec<Pair<'c>> {
+    let mut all = Vec::new();
+    for (index, later) in runs.iter().enumerate().skip(1) {
+        let first_with = |subject: &Subject| {
+            runs[..index].iter().position(|earlier| later.run.counterpart(subject, earlier.run).is_some())
+        };
+        let returns_later = |subject: &Subject| {
+            runs[index + 1..].iter().any(|next| next.run.subject(&subject.name).is_some())
+        };
+        for (earlier_index, baseline) in runs[..index].iter().enumerate() {
+            let mut changes = RunChanges::between(baseline.run, later.run);
+            // The first run also stands for the systems that no other run has.
+            let belongs_here = |subject: &Subject| match first_with(subject) {
+                Some(first) => first == earlier_index,
+                None => earlier_index == 0 && !returns_later(subject),
+            };
+            let has_own = later.run.subjects.iter().any(belongs_here);
+            let is_first_of_all = earlier_index == 0;
+            changes.subjects.retain(|subject| subject.sides[1].map_or(is_first_of_all, belongs_here));
+            if has_own || is_first_of_all && later.run.subjects.is_empty() {
+                all.push(Pair { baseline, later, changes });
+            }
+        }
+    }
+    all
+}
+
 /// `second` stands for the later of two runs if it has no name. If two runs would read alike, all get their letters.
 fn named<'r>(runs: &[&'r Concluded], second: &str) -> Vec<Named<'r>> {
     let mut all = Vec::new();
@@ -111,7 +145,7 @@ fn named<'r>(runs: &[&'r Concluded], second: &str) -> Vec<Named<'r>> {
             _ => format!("run {letter}"),
         };
         let heading = run.name.clone().unwrap_or_else(|| unnamed.trim_start_matches("the ").to_owned());
-        all.push(Named { run, label: run.name.clone().unwrap_or(unnamed), heading });
+        all.push(Named { run, label: run.name.clone().unwrap_or(unnamed), heading, letter });
     }
     let is_repeated = |(index, one): (usize, &Named<'_>)| {
         all[..index].iter().any(|other| other.label == one.label || other.heading == one.heading)
@@ -141,9 +175,9 @@ fn title(baseline: &Named<'_>, later: &[Named<'_>]) -> String {
     format!("{who} against {}", baseline.label)
 }
 
-fn legend(one: &Named<'_>, letter: &'static str) -> ComparedRun {
+fn legend(one: &Named<'_>) -> ComparedRun {
     ComparedRun {
-        letter,
+        letter: one.letter,
         name: one.heading.clone(),
         id: one.run.id.clone(),
         when: when(&one.run.started_at),
@@ -162,9 +196,9 @@ fn logs_of(one: &Named<'_>) -> Vec<Log> {
 }
 
 /// What else than the subjects may explain a change.
-fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -> Vec<Caveat> {
+fn differences(pairs: &[Pair<'_>]) -> Vec<Caveat> {
     let mut all = Vec::new();
-    for (one, found) in changes {
+    for Pair { baseline, later: one, changes: found } in pairs {
         if !found.differences.is_empty() {
             let text = format!(
                 "The baseline differs, and that alone may explain a change: {}.",
@@ -183,7 +217,7 @@ fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -
             let gates = Vec::from_iter(found.gates_of_other_baseline.iter().map(|gate| format!("`{gate}`")));
             let verb = if gates.len() == 1 { "was" } else { "were" };
             let text = format!(
-                "In {}, {} {verb} judged against another run than {}. `report --baseline` judges a gate again if `--gate` gives it.",
+                "In {}, {} {verb} judged against another run than {}. To judge a gate again, run `report --baseline` and give it with `--gate`.",
                 one.label,
                 and(&gates),
                 baseline.label
@@ -194,12 +228,12 @@ fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -
     all
 }
 
-fn not_decided(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -> Option<Caveat> {
+fn not_decided(pairs: &[Pair<'_>]) -> Option<Caveat> {
     let mut noisier = Vec::new();
-    for (one, found) in changes {
+    for Pair { baseline, later: one, changes: found } in pairs {
         let leads = found.subjects.iter().flat_map(SubjectChanges::leads);
         for figure in leads.filter(|figure| figure.outcome == Outcome::NotDecided) {
-            noisier.push(figure.noisier_run().map(|index| &[baseline, one][index].label));
+            noisier.push(figure.noisier_run().map(|index| &[*baseline, *one][index].label));
         }
     }
     noisier.dedup();

@@ -63,11 +63,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
 }
 
 pub(super) fn note(run: &Concluded, warning: &Warning) -> Note {
-    let weight = match warning.code {
-        _ if is_routine(run, warning) => Weight::Routine,
-        Some(WarningCode::DeliveryViolated) => Weight::Grave,
-        _ => Weight::Usual,
-    };
+    let weight = if is_routine(run, warning) { Weight::Usual } else { Weight::Grave };
     Note {
         title: warning.title(),
         code: Some(warning.spelling.clone()),

@@ -7,14 +7,15 @@ use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, DeliveryState, Finding, FindingKind, Subject},
+    conclusion::{Concluded, DeliveryState, Finding, FindingKind, Mark, Subject},
     run::Proof,
     text::{count, or_dash},
     words::{
-        columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading, short_heading_in},
+        columns::{CapacityCell, Column, CurveColumn, phase_heading, short_heading_in},
         hold,
         key_settings::decisive_settings,
         load::{brief_load, column_scale, failed_note, is_leading, range_cell},
+        marks::{self, marked},
         title::origin,
     },
 };
@@ -117,8 +118,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
                 failed_note(subject, phase, *metric)
             };
             let note = note.map(str::to_owned);
-            let note =
-                note.or_else(|| behind_note(run, subject, phase, *metric).map(|_| "fell behind".to_owned()));
+            let note = note.or_else(|| marks::note(run, subject, phase, *metric));
             let is_capped = metric.unit() == Unit::PerSecond && subject.row(phase).doubt.is_limited;
             (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
         }),
@@ -134,7 +134,12 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         }),
     };
     let (value, below) = found.unzip();
-    (or_dash(value), below.flatten().unwrap_or_default())
+    let is_missed = match column {
+        Column::Figure(metric, phase) => run.mark(subject, phase, *metric) == Mark::Missed,
+        Column::Held(metric, _) => run.hold_misses_limit(subject, *metric),
+        _ => false,
+    };
+    (marked(or_dash(value), is_missed), below.flatten().unwrap_or_default())
 }
 
 /// What became of a subject's messages, as every table says it.

@@ -281,11 +281,17 @@ impl Sweep {
             }
             if self.ignores_first_key(name) {
                 let usual = Self::usual(slice, name, measure)?;
-                return Some(format!("{name}, to which the key does not apply, has {}", shown(usual)));
+                return Some(format!("{name}, to which the swept key does not apply, has {}", shown(usual)));
             }
             let is_in_doubt =
                 slice.points.iter().filter_map(|it| it.about(name)).any(|it| it.not_verified().is_some());
             let doubt = if is_in_doubt { " (not verified)" } else { "" };
+            if line.iter().all(|(_, figure)| shown(*figure) == shown(first)) {
+                return Some(format!("{name} stays at {} from {from} to {to}{doubt}", shown(first)));
+            }
+            if shown(first) == shown(last) {
+                return Some(format!("{name} has {} both at {from} and at {to}{doubt}", shown(first)));
+            }
             Some(format!("{name} goes from {} at {from} to {} at {to}{doubt}", shown(first), shown(last)))
         };
         let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
@@ -374,7 +380,7 @@ fn lead_words(lead: &Lead) -> String {
         Lead::NotDecided => "the lead is inconclusive".to_owned(),
         Lead::TooFewTrials => "there are too few trials to tell".to_owned(),
         Lead::HarnessLimited => "queuebench was the bottleneck".to_owned(),
-        Lead::OwnChoice => "a setting of queuebench could decide the lead".to_owned(),
+        Lead::OwnChoice => "the lead may come from a setting of queuebench".to_owned(),
         Lead::Unsent => "a part of the load was never sent".to_owned(),
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn details(run: &Concluded, subject: &Subject) -> Vec<String> {
         let messages = count(carried_over);
         sentences.push(match results[..] {
             [only] => format!(
-                "{name} read as {} all {messages} messages that it had stored as {}.",
+                "{name} read on {} all {messages} messages that it had stored on {}.",
                 only.to, only.from
             ),
             _ => format!(
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(finding.log.as_ref().unwrap().lines, ["bad format"]);
         let headline = answer(&run).headline;
         assert!(
-            headline.starts_with("nats failed to change its release: node-2 did not serve as 2.12.1"),
+            headline.starts_with("nats failed to change its version: node-2 was not serving on 2.12.1"),
             "{headline}"
         );
     }

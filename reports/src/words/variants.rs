@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::{
     conclusion::{Concluded, Subject},
     run::provisioner,
-    text::{Scale, unquoted},
+    text::{Scale, plural, unquoted},
 };
 
 /// A label names at most so many differences. The page's settings have all.
@@ -80,9 +80,11 @@ pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
             });
         }
     }
+    // A server need not tell its version.
+    words.retain(|word| !word.is_empty());
     if words.len() > DIFFERENCES_MAX {
         let more = words.split_off(DIFFERENCES_MAX).len();
-        words.push(format!("and {more} more"));
+        words.push(format!("and {}", plural(more, "more difference")));
     }
     (!words.is_empty()).then(|| words.join(", "))
 }

@@ -46,7 +46,7 @@ impl ServerSetup {
             return Ok(());
         };
         let mut all = parse(users.dialect, text).ok_or_else(|| {
-            invalid("the data folder's path does not fit into the server's file".to_owned())
+            invalid("the data folder's path cannot be written into the server's configuration file; choose another with --data-dir".to_owned())
         })?;
         let replaced = if users.has_file { users.dialect.our_tuning() } else { &[] };
         all.retain(|ours| !users.taken.contains_key(&ours.key) && !replaced.contains(&ours.key.as_str()));

@@ -33,7 +33,7 @@ impl Server {
     /// What is wrong with the address. The text holds no secret.
     pub fn check_written_address(self, address: &str) -> Result<(), String> {
         let Some(in_variable) = self.address_in_variable() else {
-            return Err(format!("the nodes of a {self} are fresh for every trial"));
+            return Err(format!("a {self} takes no address, since its nodes are fresh for every trial"));
         };
         if address == in_variable {
             return Ok(());

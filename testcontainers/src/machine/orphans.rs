@@ -64,7 +64,7 @@ impl Record {
         let directory = cache.join("run");
         fs::create_dir_all(&directory)?;
         let owner =
-            ProcessId::own().ok_or_else(|| io::Error::other("the operating system does not show this process, as when /proc is hidden; give a server of your own with --at"))?;
+            ProcessId::own().ok_or_else(|| io::Error::other("queuebench cannot start servers here, since the operating system does not show its process, as when /proc is hidden; give a server of your own with --at"))?;
         let record = Self {
             path: directory.join(format!("{name}.json")),
             entry: Entry { run: run.to_owned(), host: host(), owner, server: None, temporary, cgroup: None },

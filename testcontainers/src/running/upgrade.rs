@@ -110,7 +110,7 @@ impl Server {
             }
             let endpoints: Vec<_> = members.iter().map(Running::endpoint).collect();
             let written = timeout(STEP_LIMIT, self.recipe().write_lasting_files(&endpoints)).await;
-            let verb = "made to write its lasting files";
+            let verb = "forced to write its data files";
             let written =
                 written.map_err(|_| FaultError::Deadline { backend: self, verb, waited: STEP_LIMIT })?;
             written.map_err(|reason| FaultError::Refused { backend: self, verb, reason })

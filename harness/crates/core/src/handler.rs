@@ -122,7 +122,7 @@ impl Handled {
             ("missing", &self.done - &given),
             ("acknowledged, but the queue did not deliver them", &self.undelivered - &given - &self.done),
             ("more than once", repeated),
-            ("given, although the handler never returned Ok", &given - &self.done),
+            ("given to the handler, which never returned Ok for them", &given - &self.done),
         ];
         for (kind, ids) in kinds.iter().filter(|(_, ids)| !ids.is_empty()) {
             let first: Vec<_> = ids.iter().take(IDS_SHOWN).map(|id| id.to_string()).collect();

@@ -275,7 +275,7 @@ fn recorded_name(promise: queue::DeliveryPromise) -> &'static str {
 
 const DUPLICATED: &str = "messages arrived more than once";
 const ALTERED: &str = "messages arrived altered";
-const SKIPPED: &str = "of them were skipped: another group received them";
+const SKIPPED: &str = "of them were missed by one group, although another group received them";
 const REORDERED: &str = "messages arrived after a later one of their key";
 const RESURRECTED: &str = "messages arrived although they had been refused";
 const DIVERGED: &str = "positions of the log held different messages for different reads";
@@ -432,7 +432,10 @@ mod tests {
         ledger.consumers.push(second);
         let delivery = ledger.judge(PROMISE, 2);
         assert_eq!((delivery.received, delivery.lost), (3, 1));
-        assert_eq!(delivery.violations[1], "1 of them were skipped: another group received them");
+        assert_eq!(
+            delivery.violations[1],
+            "1 of them were missed by one group, although another group received them"
+        );
     }
 
     #[test]

@@ -22,7 +22,7 @@ mod inputs;
 use inputs::Copies;
 pub(crate) use inputs::FOLDER as INPUTS_FOLDER;
 
-pub(super) const FILE: &str = "profile.toml";
+pub(super) const FILE: &str = queuebench_reports::folder::PROFILE_FILE;
 const SERVER_FILE: &str = "server_file";
 /// The keys of a subject whose values are files that the folder does not hold.
 const OUTSIDE_KEYS: [&str; 2] = ["directory", "program"];
@@ -266,7 +266,7 @@ fn list_item(path: String) -> String {
     if path.contains([',', '"', '\'', '{', '[']) { toml::Value::from(path).to_string() } else { path }
 }
 
-/// Returns the comment lines with which a written profile begins, which say how to repeat the run.
+/// Returns the comment lines with which a written profile begins, which say how to repeat the run. The page repeats them.
 fn how_to_repeat(subjects: &[SubjectRequest], command: &str) -> Vec<String> {
     if subjects.iter().any(|subject| subject.backend.traits().is_test_code) {
         vec![

@@ -192,7 +192,9 @@ impl PlacementOptions {
             )));
         }
         if matches!(on, On::Ssh(hosts) if hosts.len() > 1) {
-            return Err(Usage::new("--on: want one host; a run on several ends with its runner"));
+            return Err(Usage::new(
+                "--on: want one host; a run on several hosts stops when the queuebench that started it ends",
+            ));
         }
         Ok(self.without_manifest(on, name.to_owned(), 1))
     }

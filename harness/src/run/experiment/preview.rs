@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use queuebench_harness::profile::{Model, Phase, Profile, builtin};
+use queuebench_harness::profile::{Model, Phase, Profile, RateShape, builtin};
 use queuebench_harness::subject::{Deployment, Replicas, SubjectRequest};
-use queuebench_harness::units::Span;
+use queuebench_harness::units::{Rate, Span};
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::sweep::label;
 
@@ -121,15 +121,28 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
 /// Describes a phase's load, like `500/s for 5s` or `top speed with 100 in flight for 5s`.
 fn describe_phase(phase: &Phase) -> String {
     let rate = match (&phase.rate, phase.model, phase.in_flight) {
-        (Some(rate), Model::Open, _) => match serde_json::to_value(rate) {
-            Ok(serde_json::Value::String(constant)) => constant,
-            Ok(shape) => shape.to_string(),
-            Err(_) => "its own rate".to_owned(),
-        },
+        (Some(shape), Model::Open, _) => describe_rate(shape),
         (_, _, Some(count)) => format!("top speed with {count} in flight"),
         (_, _, None) => "top speed".to_owned(),
     };
     format!("{rate} for {}", phase.duration)
+}
+
+/// Describes the rates of a phase, all in one unit.
+fn describe_rate(shape: &RateShape) -> String {
+    // Six digits hide the error of a rate that was given per hour.
+    let per_s = |rate: &Rate| format!("{}/s", format!("{:.5e}", rate.get()).parse().unwrap_or(rate.get()));
+    match shape {
+        RateShape::Constant(rate) if rate.get() < 1.0 || rate.to_string().ends_with("/s") => rate.to_string(),
+        RateShape::Constant(rate) => per_s(rate),
+        RateShape::Ramp { from, to } => format!("a ramp from {} to {}", per_s(from), per_s(to)),
+        RateShape::Steps(steps) => format!("steps of {}", Vec::from_iter(steps.iter().map(per_s)).join(", ")),
+        RateShape::Spike { base, peak, at, lasts } => {
+            format!("{} with a spike of {} ({lasts} from {at} on)", per_s(base), per_s(peak))
+        }
+        RateShape::Trace(pace) if pace.speed == 1.0 => "the trace at its own pace".to_owned(),
+        RateShape::Trace(pace) => format!("the trace at {} times its own pace", pace.speed),
+    }
 }
 
 /// Returns the subject's name, with its number of replicas if that is known and above 1.

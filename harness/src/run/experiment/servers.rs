@@ -275,7 +275,8 @@ pub(crate) fn named_server(text: &str) -> Result<(Server, String), String> {
 /// The server at a written address, with the address and the log-in that this machine's variables give it.
 pub(crate) fn from_this_machine(server: Server, address: &str) -> Result<External, String> {
     let external = External::at_for(server, address);
-    let external = external.ok_or_else(|| format!("the nodes of a {server} are fresh for every trial"))?;
+    let external = external
+        .ok_or_else(|| format!("a {server} takes no address, since its nodes are fresh for every trial"))?;
     external.check(server).map_err(|reason| format!("the address of {server}: {reason}"))?;
     Ok(external)
 }

@@ -269,7 +269,7 @@ fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
     }
     if !config.expect.is_empty() {
         let all = Vec::from_iter(config.expect.iter().map(|one| format!("`{one}`")));
-        lines.push(format!("A result would count only by {}.", all.join(", ")));
+        lines.push(format!("A result would count only if it matches {}.", all.join(", ")));
     }
     if let Some(count) = config.results_per_message {
         lines.push(format!("A message would be done at its result number {count}."));

@@ -77,7 +77,7 @@ fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
             "queuebench's key-value store on Raft, through HTTP.".to_owned()
         }
         Family::Store => "A key-value store on Raft, through gRPC.".to_owned(),
-        Family::Cluster => "queuebench's cluster, which tells the nodes of a key.".to_owned(),
+        Family::Cluster => "queuebench's cluster, which looks up the nodes that own a key.".to_owned(),
         Family::InProcessQueue if backend == Backend::Null => {
             "Acknowledges and delivers at once, and so shows only queuebench.".to_owned()
         }

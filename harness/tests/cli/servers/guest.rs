@@ -112,7 +112,7 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     let findings = host.findings();
     let shown = ["max-length", "`vm_memory_high_watermark`", "`disk_free_limit`"];
     assert!(shown.iter().all(|it| findings.contains(it)), "{findings}");
-    assert_fails(&host.run("exchange = 'bills'", ""), 5, "would take the messages of others");
+    assert_fails(&host.run("exchange = 'bills'", ""), 5, "would capture others' unroutable messages");
     assert_fails(&host.run("", "--replicas 3"), 5, "the cluster has 1");
 }
 

@@ -41,7 +41,7 @@ fn a_killed_consumer_uses_up_a_delivery_and_the_server_is_not_blamed() {
         fault = [{ at = '100ms', kind = 'kill-consumer' }]
         subjects.nats = { client = 'stock', ack_wait_ms = 1000, max_deliver = 2 }";
     let (run, page, _) = run("20/s", 3, lines, "--via native", 0);
-    assert!(page.contains("nats obeyed max_deliver = 2"));
+    assert!(page.contains("nats enforced max_deliver = 2"));
     let recovery = &run.subjects[0].summary["load"][&*Metric::Recovery.key()];
     assert!(recovery.median > 1e6, "dead letters count too: {recovery:?}");
 }

@@ -264,7 +264,7 @@ fn a_trimmed_stream_gives_no_pass_and_a_misspelt_one_is_not_created() {
         }
         run.join().expect("no panic")
     });
-    assert_fails(&run, 1, "its broker removed messages");
+    assert_fails(&run, 1, "the broker removed messages");
 
     // A user who may only write creates no stream under a misspelt name.
     host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping +info");

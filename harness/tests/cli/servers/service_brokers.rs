@@ -117,7 +117,7 @@ fn what_redis_removes_too_early_is_a_gap() {
     // The entries that the group reads, what happens next, and the gap and the lag at the next look.
     let cases = [
         (2, "XACK carts shop 1-0\r\nXDEL carts 1-0", "none", Some(4)),
-        (2, "XDEL carts 4-0", "before it got them", None),
+        (2, "XDEL carts 4-0", "before the service got them", None),
         (2, "XTRIM carts MINID 2-0", "had not acknowledged", Some(5)),
         (
             1,

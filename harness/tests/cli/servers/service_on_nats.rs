@@ -361,7 +361,7 @@ fn a_service_on_nats_is_held_against_what_its_server_does() {
     let run = crate::queuebench(host.dir.path(), &crate::words(&load));
     crate::assert_fails(&run, 1, "the run's messages went to the stream `SHOP`");
     let warnings = crate::words(&crate::text(&run.stderr)).join(" ");
-    for right in ["may not subscribe to `$JS.EVENT", "may not ask `$JS.API.STREAM.LIST`"] {
+    for right in ["lacks the right to subscribe to `$JS.EVENT", "may not ask `$JS.API.STREAM.LIST`"] {
         assert!(warnings.contains(right), "{warnings}");
     }
     host.runtime.block_on(nats.notices_a_break_among_the_advisories(&host));

@@ -171,7 +171,7 @@ fn a_result_clears_no_dead_letter_of_unknown_origin_and_no_late_repeat() {
     }
     assert_exit(&host.load_service(load), 0);
     let later = queuebench(host.dir.path(), &words("report reports/runs/latest --gate duplicated==0"));
-    assert_fails(&later, 3, "did not wait for late repeats");
+    assert_fails(&later, 3, "did not wait for late duplicates");
 }
 
 #[test]

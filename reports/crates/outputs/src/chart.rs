@@ -55,6 +55,8 @@ pub struct Chart {
     /// It is drawn once for each. Empty if one size fits every page.
     pub widths: &'static [Width],
     pub plot: Plot,
+    /// A labelled line across a plot of latencies over time, by rate or by percentile. The other plots have their own.
+    pub limit: Option<(f64, String)>,
     /// Its data.
     pub table: CaptionedTable,
 }
@@ -69,12 +71,17 @@ impl Chart {
             caption: title.to_owned(),
             widths: &[],
             plot,
+            limit: None,
             table: CaptionedTable::default(),
         }
     }
 
     pub fn with_caption(self, caption: &str) -> Self {
         Self { caption: caption.to_owned(), ..self }
+    }
+
+    pub fn with_limit(self, limit: Option<(f64, String)>) -> Self {
+        Self { limit, ..self }
     }
 
     pub fn with_widths(self, widths: &'static [Width]) -> Self {
@@ -446,7 +453,7 @@ pub struct LoadCurve {
     pub lines: Vec<LoadLine>,
     /// The harness's own share of a latency, by rising rate. It is shaded.
     pub own_delay_us: Vec<(f64, f64)>,
-    /// That of an objective.
+    /// That of an objective or a gate.
     pub limit_us: Option<f64>,
     pub rate_title: String,
     /// The words for a point that is kept, and for one that is not.
@@ -493,7 +500,7 @@ pub struct SweepPlot {
     /// Whether the values are quantities. Nothing lies between two words, so no line joins them.
     pub is_continuous: bool,
     pub lines: Vec<SweepLine>,
-    /// That of the objective.
+    /// That of an objective or a gate.
     pub limit: Option<f64>,
     pub axis: Axis,
     pub tick: Tick,
@@ -511,8 +518,8 @@ pub struct SweepLine {
 #[derive(Debug)]
 pub struct HistoryPlot {
     pub ink: Ink,
-    /// Each with its time, in days since 1970.
-    pub points: Vec<(f64, Estimate)>,
+    /// In order of time, each with its run's name or date and its figure in words.
+    pub points: Vec<([String; 2], Estimate)>,
     /// The index of the first point after each lasting change, and the change in words.
     pub changes: Vec<(usize, String)>,
     pub tick: Tick,

@@ -28,6 +28,7 @@ pub struct Bars<'r> {
 pub struct Bar<'r> {
     /// RFC 3339.
     pub started_at: &'r str,
+    pub name: Option<&'r str>,
     pub value: f64,
     /// The value with its unit.
     pub label: String,
@@ -53,11 +54,13 @@ pub fn history<'r>(rows: impl Iterator<Item = Bars<'r>>) -> String {
     for Bars { title, bars } in rows {
         let _ = writeln!(out, "{title}");
         let highest = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
-        for Bar { started_at, value, label, change } in bars {
+        for Bar { started_at, name, value, label, change } in bars {
             #[expect(clippy::cast_possible_truncation, reason = "a share of a short bar")]
             let length = ((value / highest * BAR as f64).round() as usize).clamp(1, BAR);
             let change = change.map_or_else(String::new, |change| format!("  ◀ {change} from here on"));
-            let _ = writeln!(out, "  {}  {label:>12}  {}{change}", minute(started_at), "█".repeat(length));
+            let name = name.map(|name| format!("  {}", single_spaced(name))).unwrap_or_default();
+            let _ =
+                writeln!(out, "  {}  {label:>12}  {}{name}{change}", minute(started_at), "█".repeat(length));
         }
         out.push('\n');
     }

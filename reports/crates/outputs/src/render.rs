@@ -36,6 +36,7 @@ const TEMPLATES: [(&str, &str); 7] = [
     ("macros.html", include_str!("render/macros.html")),
 ];
 const EXPLORE: &str = include_str!("render/explore.js");
+const FOLDS: &str = include_str!("render/folds.js");
 const STYLE: &str = include_str!("render/page.css");
 const CHART_STYLE: &str = include_str!("render/chart.css");
 
@@ -46,6 +47,7 @@ pub fn html_page(template: &str, view: &impl Serialize) -> Result<String, miniji
     environment.set_syntax(SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build()?);
     environment.add_global("style", format!("{CHART_STYLE}{STYLE}"));
     environment.add_global("explore", EXPLORE);
+    environment.add_global("folds_script", FOLDS);
     for (name, source) in TEMPLATES {
         environment.add_template(name, source)?;
     }
@@ -99,15 +101,16 @@ fn variants(chart: &Chart) -> Vec<Variant> {
 
 fn draw(chart: &Chart, id: &str, width: Width) -> String {
     let caption = &Caption { id, title: &chart.title, description: &chart.description };
+    let limit = chart.limit.as_ref();
     match &chart.plot {
         Plot::Dots(plot) => dots::draw(caption, plot, width),
-        Plot::Percentiles { curves, highest } => curves::percentiles(caption, curves, *highest, width),
-        Plot::Rates(curves) => curves::rates(caption, curves, width),
+        Plot::Percentiles { curves, highest } => curves::percentiles(caption, curves, *highest, limit, width),
+        Plot::Rates(curves) => curves::rates(caption, curves, limit, width),
         Plot::LoadCurve(plot) => load_curve::draw(caption, plot, width),
         Plot::Parts(plot) => parts::draw(caption, plot),
-        Plot::Panel(plot) => time::draw(caption, plot),
-        Plot::Timeline(plot) => plot.draw(caption, width),
-        Plot::Replay(plot) => replay::draw(caption, plot, width),
+        Plot::Panel(plot) => time::draw(caption, plot, limit),
+        Plot::Timeline(plot) => plot.draw(caption, limit, width),
+        Plot::Replay(plot) => replay::draw(caption, plot, limit, width),
         Plot::Stack(plot) => stack::draw(caption, plot, width),
         Plot::Scaling(plot) => scaling::draw(caption, plot, width),
         Plot::Sweep(plot) => sweep::draw(caption, plot, width),

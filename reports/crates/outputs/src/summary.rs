@@ -65,9 +65,10 @@ pub struct Note {
 pub enum Weight {
     /// It goes before the findings.
     Grave,
+    /// A caveat for which the top has no room. A terminal has its title.
+    Caveat,
+    /// A terminal leaves it out.
     Usual,
-    /// Its title is enough.
-    Routine,
 }
 
 /// One line of the answer, in parts that each output can set in its own way.

@@ -1,9 +1,8 @@
 //! Fits a summary to a terminal: it wraps the sentences, aligns the table, and leaves notes and settings to the
-//! report where the screen is full. It never leaves out a finding.
+//! page. It never leaves out a finding.
 
 use std::{borrow::Cow, fmt::Write as _, path::Path};
 
-use indexmap::IndexSet;
 use textwrap::{Options, WordSeparator, WordSplitter, core::Word};
 use unicode_width::UnicodeWidthStr as _;
 
@@ -11,8 +10,8 @@ use crate::summary::{Summary, SummaryTable, Weight};
 
 /// The lines of one screen. Only findings, caveats, a legend, very many subjects or a very narrow terminal make the summary longer.
 const LINES: usize = 30;
-/// A table is shortened if it leaves fewer lines than this for the notes.
-const NOTE_LINES: usize = 7;
+/// A table is shortened if it leaves fewer lines than this for the findings.
+const FINDING_LINES: usize = 7;
 /// A column is wide enough for its heading to take no more lines than this.
 const HEAD_LINES: usize = 2;
 /// No column is dropped to make the last one, which has words, wider than this.
@@ -33,11 +32,11 @@ pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>,
     let path = report.map(|report| format!("report: {}\n", report.display())).unwrap_or_default();
     // Caveats and logs come on top, so that a doubtful run does not lose its findings.
     let quoted: usize = summary.logs.iter().map(|log| 2 + log.lines.len()).sum();
-    let remarks = summary.caveats.len() + usize::from(summary.legend.is_some());
+    let remarks = summary.caveats.len();
     let most = LINES + 3 * remarks + quoted + leading.lines().count();
-    let left = |out: &str| most.saturating_sub(out.lines().count() + path.lines().count());
-    out += &fitting_table(tables, width, left(&out).saturating_sub(NOTE_LINES));
-    if let Some(note) = &summary.burst_note {
+    let used = out.lines().count() + path.lines().count() + FINDING_LINES;
+    out += &fitting_table(tables, width, most.saturating_sub(used));
+    for note in summary.legend.iter().chain(&summary.burst_note) {
         push_wrapped(&mut out, width, "  ", note);
     }
     for (subject, reason) in &summary.skipped {
@@ -50,7 +49,7 @@ pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>,
     for run in &summary.runs {
         push_wrapped(&mut out, width, "  ", &format!("{}: {}", run.name, run.id));
     }
-    out += &notes(summary, width, left(&out));
+    out += &findings(summary, width);
     out + &path
 }
 
@@ -65,27 +64,18 @@ pub fn of_sweep(summary: &Summary, report: &Path, width: usize) -> String {
     if summary.is_partial {
         out.push_str(INCOMPLETE);
     }
-    for note in summary.notes.iter().filter(|note| note.weight == Weight::Grave) {
-        push_wrapped(&mut out, width, "  ", &format!("· {}: {}", note.title, note.text));
-    }
-    for text in summary.findings.iter().chain(&summary.settings) {
-        push_wrapped(&mut out, width, "  ", text);
-    }
-    push_wrapped(&mut out, width, "  ", "More in the report: confidence intervals, notes, and each point");
+    out += &findings(summary, width);
     out + &format!("report: {}\n", report.display())
 }
 
-/// The lines of the answer, its legend and caveats, and the logs that it quotes.
+/// The lines of the answer, its caveats, and the logs that it quotes.
 fn top(summary: &Summary, width: usize) -> String {
     let mut out = String::new();
     for line in &summary.lines {
         push_wrapped(&mut out, width, "", &line.to_string());
     }
-    if summary.legend.is_some() || !summary.caveats.is_empty() {
+    if !summary.caveats.is_empty() {
         out.push('\n');
-    }
-    if let Some(legend) = &summary.legend {
-        push_wrapped(&mut out, width, "", legend);
     }
     for caveat in &summary.caveats {
         push_wrapped(&mut out, width, "", &format!("△ {}: {}", caveat.title, caveat.text));
@@ -101,42 +91,29 @@ fn top(summary: &Summary, width: usize) -> String {
     out
 }
 
-/// Every finding, and then as many warnings and settings as fit `lines`. A last line names the others.
-fn notes(summary: &Summary, width: usize, lines: usize) -> String {
-    let mut findings = String::new();
-    // Each with the name that stands for it if it does not fit.
-    let mut optional: Vec<(String, String)> = Vec::new();
-    let mut routine = Vec::new();
-    for note in &summary.notes {
-        let name = note.title.to_lowercase().replace("cpu", "CPU");
-        let text = format!("· {}: {}", note.title, note.text);
-        match note.weight {
-            Weight::Grave => push_wrapped(&mut findings, width, "  ", &text),
-            Weight::Usual => optional.push((name, text)),
-            Weight::Routine => routine.push(name),
-        }
+/// Every finding, and the titles of the caveats for which the top has no room.
+fn findings(summary: &Summary, width: usize) -> String {
+    let mut out = String::new();
+    for note in summary.notes.iter().filter(|note| note.weight == Weight::Grave) {
+        push_wrapped(&mut out, width, "  ", &format!("· {}: {}", note.title, note.text));
     }
     for finding in &summary.findings {
-        push_wrapped(&mut findings, width, "  ", finding);
+        push_wrapped(&mut out, width, "  ", finding);
     }
     for change in &summary.changes {
-        push_wrapped(&mut findings, width, "  ", &change.to_string());
+        push_wrapped(&mut out, width, "  ", &change.to_string());
     }
-    optional.extend(summary.settings.iter().map(|text| ("settings".to_owned(), text.clone())));
-    let with_first = |count: usize| {
-        let mut out = findings.clone();
-        for (_, text) in &optional[..count] {
-            push_wrapped(&mut out, width, "  ", text);
-        }
-        let others = optional[count..].iter().map(|(name, _)| name).chain(&routine);
-        let others = Vec::from_iter(others.map(String::as_str).collect::<IndexSet<_>>());
-        if !others.is_empty() {
-            push_wrapped(&mut out, width, "  ", &format!("More in the report: {}", others.join(", ")));
-        }
-        out
-    };
-    let mut choices = (1..=optional.len().min(lines)).rev().map(with_first);
-    choices.find(|text| text.lines().count() <= lines).unwrap_or_else(|| with_first(0))
+    let caveats = summary.notes.iter().filter(|note| note.weight == Weight::Caveat);
+    let titles = Vec::from_iter(caveats.map(|note| note.title.as_str()));
+    if !titles.is_empty() {
+        push_wrapped(
+            &mut out,
+            width,
+            "  ",
+            &format!("△ The page has further caveats: {}.", titles.join("; ")),
+        );
+    }
+    out
 }
 
 fn without_intervals(mut table: SummaryTable) -> SummaryTable {
@@ -371,15 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn a_full_screen_drops_settings_but_no_finding() {
+    fn a_full_screen_drops_no_finding() {
         let summary = Summary {
             findings: (0..2 * LINES).map(|number| format!("queue-{number} was unavailable.")).collect(),
             changes: vec!["From old to new: p95 48 % higher.".to_owned().into()],
-            settings: vec!["queue-0: not flushed.".to_owned()],
             ..Summary::default()
         };
         let run = of_run(&summary, &[], None, 80);
-        assert!(run.contains("48 % higher") && run.ends_with("More in the report: settings\n"), "{run}");
+        assert!(run.contains("48 % higher"), "{run}");
         for text in [run, of_sweep(&summary, Path::new("index.html"), 80)] {
             assert!(summary.findings.iter().all(|finding| text.contains(finding)), "{text}");
         }

@@ -88,7 +88,7 @@ fn a_cold_start_matters_unless_the_subject_leads_anyway() {
 }
 
 #[test]
-fn two_caveats_stand_above_the_table_and_the_others_below_it() {
+fn two_caveats_stand_above_the_table_and_the_others_are_named_below_it() {
     let (mut run, _) = sample::raw(1);
     for code in ["not-warm", "unoptimised-build", "data-in-memory"] {
         warn(&mut run, code);
@@ -96,8 +96,8 @@ fn two_caveats_stand_above_the_table_and_the_others_below_it() {
     assert_eq!(titles(&mut run).len(), 4);
     let text = terminal::summary_within(&run, None, 200);
     let (above, below) = text.split_once("none lost").unwrap();
-    assert_eq!([above.matches("△ ").count(), below.matches("kafka had").count()], [2, 1], "{text}");
-    assert!(below.contains("--trials 3"), "{text}");
+    assert_eq!([above.matches("△ ").count(), below.matches("kafka had").count()], [2, 0], "{text}");
+    assert!(below.contains("further caveats: Data in memory; Too few trials."), "{text}");
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use queuebench_model::{
-    Backlog, Counterexample, Evidence, Fault, Metric, Moment, Phase, Series, Subject, Trial, UnplannedOutage,
-    Window, moments,
+    Backlog, Counterexample, Evidence, Fault, KeepingUp, Metric, Moment, Phase, Series, ServiceFigures,
+    Subject, Trial, UnplannedOutage, Usage, Window, keeping_up, moments,
 };
 
 use super::Progress;
@@ -28,6 +28,11 @@ pub(crate) struct TrialSeries {
     pub(crate) evidence: Option<Evidence>,
     pub(crate) counterexample: Option<Counterexample>,
     pub(crate) backlog: Option<Backlog>,
+    pub(crate) service: Option<ServiceFigures>,
+    /// How it carried the measured open phase that had the largest backlog.
+    pub(crate) largest_backlog: Option<KeepingUp>,
+    /// `None` unless it is a trial of a user's program.
+    pub(crate) program_usage: Option<Usage>,
     /// Whether the load went on until a rolling fault was over.
     pub(crate) is_extended: bool,
     /// Whether the p95 over time has gaps, because it has failed there.
@@ -37,6 +42,8 @@ pub(crate) struct TrialSeries {
 impl TrialSeries {
     pub(crate) fn from_trial(run: &Run, subject: &Subject, trial: &Trial) -> Self {
         let of_phase = |phase: &Phase| moments(trial, phase, reading_groups(run, &phase.name));
+        let measured = trial.phases.iter().filter(|phase| phase.measured);
+        let carried = measured.filter_map(|phase| keeping_up(trial, phase, reading_groups(run, &phase.name)));
         let mut series = Self {
             index: trial.index,
             phases: trial.phases.clone(),
@@ -48,6 +55,9 @@ impl TrialSeries {
             evidence: trial.evidence.clone(),
             counterexample: trial.counterexample.clone(),
             backlog: trial.backlog,
+            service: trial.service.clone(),
+            largest_backlog: carried.max_by_key(|found| found.largest_backlog),
+            program_usage: trial.program.map(|program| program.usage),
             is_extended: trial.extension_s.is_some(),
             has_failed_p95: false,
         };

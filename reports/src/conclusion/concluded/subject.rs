@@ -122,6 +122,14 @@ impl Subject {
         self.measured().median(phase, metric)
     }
 
+    /// The figure of each trial that has this measured phase, also of those that the median leaves out. A percentile that
+    /// has failed is infinite.
+    pub(crate) fn in_trials(&self, phase: &str, metric: Metric) -> Vec<Option<f64>> {
+        let figures = Figures::new(&self.run, self.measured());
+        let trials = statistics::measured_as(self.measured(), phase);
+        trials.map(|(trial, phase)| figures.value(trial, phase, metric)).collect()
+    }
+
     pub(crate) fn has_failed(&self, phase: &str, metric: Metric) -> bool {
         self.measured().has_failed(phase, metric)
     }

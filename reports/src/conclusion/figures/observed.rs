@@ -13,8 +13,7 @@ use crate::{
 
 pub(in crate::conclusion) const LACKS_TRIALS: &str =
     "a trial failed or ended early; the run's log.txt says why";
-pub(in crate::conclusion) const FROM_BROKER: &str =
-    "it is known from the service's broker alone; name its results with --results";
+pub(in crate::conclusion) const FROM_BROKER: &str = "only the service's broker tells this figure, and not exactly; give the service's output topic or queue with --results";
 const LACKS_PERCENTILE: &str = "the record has only the percentiles around it; run it again with this limit";
 const UNCLEAR_TREND: &str = "its backlog shows no clear trend; make the load longer";
 
@@ -32,7 +31,10 @@ impl Reading {
     pub(in crate::conclusion) fn of_earlier_hold(hold: &Hold, metric: Metric) -> Option<Self> {
         let mut reading = Self::exact(hold.figure(metric)?);
         if hold.is_lower_bound(metric) {
-            reading.widen(f64::INFINITY, "messages did not arrive; run it again with this version");
+            reading.widen(
+                f64::INFINITY,
+                "messages did not arrive, and an older queuebench made this record; run the load again",
+            );
         }
         Some(reading)
     }
@@ -157,7 +159,7 @@ impl Observed<'_> {
             reading.raise(lowest);
             reading.widen(
                 highest,
-                "the record has too few percentiles to count its failed messages; run it again",
+                "the record has too few percentiles to work this one out with the failed messages; run the load again",
             );
         } else if let Metric::Further(_, statistic) = metric
             && latencies.count() > 0
@@ -216,7 +218,7 @@ impl Observed<'_> {
                 Some(format!("that is the figure of {}, which stands out", parts::name(breakdown, part)));
         }
         let name = parts::name(breakdown, part);
-        reading.widen(highest_us, &format!("{name} stands out, and has no such percentile; limit the next higher of p90, p95, p99 and p99.9"));
+        reading.widen(highest_us, &format!("{name} is slower than the others, and the record lacks this percentile of it; set the limit on the next higher of p90, p95, p99 and p99.9"));
     }
 
     fn add_doubts_of_latency(&self, reading: &mut Reading, metric: Metric) {
@@ -231,7 +233,7 @@ impl Observed<'_> {
         if metric.is_end_to_end() && trial.has_ambiguous_results() {
             reading.widen(
                 f64::INFINITY,
-                "it is known from the first results alone; say with --expect which one counts",
+                "this figure has only the first result of each message; say with --expect which result counts",
             );
             reading.is_coarse = true;
         }
@@ -246,9 +248,11 @@ impl Observed<'_> {
         };
         let doubt = if error_us.is_finite() {
             let error = Scale::alone(Unit::Microseconds, error_us);
-            format!("the shards' clocks are known only within ±{error}; {advice}, or use one shard")
+            format!(
+                "the clocks of the load generators (shards) agree only within ±{error}; {advice}, or use one shard"
+            )
         } else {
-            "only the messages that came back to their shard were timed; run it again".to_owned()
+            "only the messages that one load generator (shard) both sent and received were timed; run it again".to_owned()
         };
         let [lowest, highest] = reading.range;
         reading.widen_down((lowest - error_us).max(0.0), &doubt);
@@ -277,7 +281,9 @@ impl Observed<'_> {
     fn why_work_is_hidden(&self) -> String {
         match self.open_end() {
             Some(Unfollowed { name, flag }) => {
-                format!("its messages may go on to `{name}`; give `{flag}`, or --results")
+                format!(
+                    "the service may forward messages to `{name}`, which is not measured; give `{flag}`, or --results"
+                )
             }
             None => FROM_BROKER.to_owned(),
         }

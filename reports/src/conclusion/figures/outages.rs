@@ -39,7 +39,7 @@ impl Observed<'_> {
                 .map_or_else(|| idle_s(phase, is_read, longest_wait_s), |silence| silence.suspect_s);
             reading.widen(
                 silent_s.max(failing_s) * 1e6,
-                "messages waited or failed for that long while none was completed, which may hide outages; look at the chart over time, or raise the limit",
+                "for that long no message was completed while others waited or failed, which may hide outages; look at the chart over time, or raise the limit",
             );
         }
         let after_load_s = self.silence_after_load_s();

@@ -320,7 +320,8 @@ fn duplicates_at_the_bound_of_a_composite_name_its_setting() {
         });
         answer(&run).headline
     };
-    let named = "forgot 1,200 messages before kafka had delivered its copy. Raise `window`.";
+    let named =
+        "stopped tracking 1,200 messages before kafka had delivered its copy. Raise the composite's `window`";
     assert!(headline(1_200, 900).contains(named), "{}", headline(1_200, 900));
     assert!(!headline(0, 900).contains("window") && !headline(1_200, 0).contains("window"));
 }

@@ -128,10 +128,10 @@ fn other_wait(run: &Run, baseline: &Run) -> Option<String> {
     let phase = shared.find(|phase| waits(run, phase) != waits(baseline, phase))?;
     Some(if baseline.waited_before_each_phase() {
         format!(
-            "its load waited before {phase}, as every load did up to 0.1.5, and this one needs `drain_first` for that"
+            "it drained its backlog before {phase}, as queuebench always did up to 0.1.5, and this run needs `drain_first` for that"
         )
     } else if waits(baseline, phase) {
-        format!("its load waited before {phase} (`drain_first`), and this one does not")
+        format!("it drained its backlog before {phase} (`drain_first`), and this run does not")
     } else {
         format!("its load did not wait before {phase} (`drain_first`), and this one does")
     })

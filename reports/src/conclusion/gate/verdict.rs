@@ -286,7 +286,7 @@ pub(crate) fn left_out(run: &Run, unit: Option<Unit>, number: u64) -> Option<Str
     let things = if number == 1 { run.counted().one() } else { run.counted().many() };
     (number > 0).then(|| match unit {
         Some(Unit::PerSecond) => format!(
-            "it takes {} {things} without a result as finished, since a limit allows that",
+            "it counts {} {things} without a result as finished, since a limit allows missing results",
             count(number)
         ),
         _ => format!("it leaves out {} {things} whose failure was planned or allowed", count(number)),

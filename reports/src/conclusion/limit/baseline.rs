@@ -25,7 +25,7 @@ pub(crate) const FEW_TRIALS_FACTOR: f64 = 4.0;
 const TOO_FEW: &str = "there are too few trials for an interval; give both runs three or more";
 const OPEN: &str = "the interval includes the limit; more trials in both runs may decide it";
 const NO_FIGURE: &str = "the baseline has no such figure; measure it again";
-const HAS_FAILED: &str = "the baseline's own figure has failed; mend that, and measure it again";
+const HAS_FAILED: &str = "too many of the baseline's messages failed for it to have this figure; fix that, and measure the baseline again";
 
 /// A verdict against a baseline.
 pub(crate) struct BaselineVerdict {
@@ -166,7 +166,7 @@ impl Judge<'_> {
             if missed >= fewest_beyond_noise(rounds.len()) {
                 found.verdict.outcome = LimitOutcome::Failed;
                 found.verdict.reading.harm = Some(format!(
-                    "{missed} of {} trials miss it by more than the baseline's own trials differ",
+                    "{missed} of {} trials miss the limit by more than the noise of the baseline's trials",
                     rounds.len()
                 ));
             }

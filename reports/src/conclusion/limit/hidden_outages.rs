@@ -5,9 +5,9 @@ use queuebench_model::recovery::may_hide_outage;
 use super::{Judge, samples::Sample};
 use crate::conclusion::statistics::fault_cost::LASTING_S;
 
-pub(crate) const TOO_SHORT: &str = "this load cannot show so short an outage; raise the rate or the limit";
-const IN_STEPS: &str = "it finishes its messages in steps, and the waits for those may hide outages; give results \
-                        that come at once, or limit the latency instead";
+pub(crate) const TOO_SHORT: &str =
+    "the rate is too low to show an outage as short as the limit; raise the rate or the limit";
+const IN_STEPS: &str = "it finishes its messages in batches, and the gaps between those may hide outages; have it publish each result without delay, or set the gate on the latency";
 
 impl Judge<'_> {
     /// Why outages that break a limit may fall between two messages, or between two of the subject's own steps.

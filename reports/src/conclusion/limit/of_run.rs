@@ -66,7 +66,7 @@ impl Judge<'_> {
                 let unanswered: u64 = phases.map(|failures| failures.unanswered).sum();
                 reading.widen(
                     total + unanswered as f64,
-                    "some requests got no response; limit those with delivery.unknown",
+                    "some requests got no response; a gate on delivery.unknown says how many may",
                 );
             }
             // These are known whatever the consumers get.
@@ -78,9 +78,9 @@ impl Judge<'_> {
                 reading.widen(
                     if is_unread || is_open { f64::INFINITY } else { total + unidentified as f64 },
                     if trials().all(Trial::has_results) {
-                        "the run cannot rule out further ones; mend the cause that the summary names"
+                        "the true count may be higher; fix the cause that the summary names"
                     } else {
-                        "the run cannot rule out further ones; give --results, and limit missing_share"
+                        "the true count may be higher; give --results, and set a gate on missing_share"
                     },
                 );
             }
@@ -91,7 +91,7 @@ impl Judge<'_> {
             LedgerCount::Duplicated if trials().any(|trial| self.has_ended_with_last_result(trial)) => {
                 reading.widen(
                     f64::INFINITY,
-                    "the run did not wait for late repeats; run it again with this gate",
+                    "the run did not wait for late duplicates; run it again with this gate",
                 );
             }
             _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => {

@@ -247,7 +247,11 @@ fn two_trials_beyond_the_noise_of_the_baseline_fail_an_undecided_gate() {
         against(Some(&service(before)), &service(now), &["p95 <= 1.2x baseline"])
     };
     let calm = [0.1, 0.102, 0.098, 0.1, 0.101];
-    assert_line(&judged(&calm, &[0.1, 0.1, 1.5, 1.5, 1.5]), Failed, "3 of 5 trials miss it by more than");
+    assert_line(
+        &judged(&calm, &[0.1, 0.1, 1.5, 1.5, 1.5]),
+        Failed,
+        "3 of 5 trials miss the limit by more than",
+    );
     assert_line(&judged(&calm, &[0.1, 0.1, 0.1, 0.1, 0.2]), Tolerated, "the interval includes the limit");
     let uneven = [0.1, 0.1, 0.1, 0.15, 0.15];
     assert_line(&judged(&calm, &uneven), Failed, "2 of 5 trials");
@@ -378,11 +382,7 @@ fn a_baseline_hides_neither_failures_nor_an_outage_and_its_own_range_counts() {
     // The p95 of the few that a baseline served is no figure to fail by.
     assert_line(&against(Some(&refusing), &before, &no_slower), Passed, "");
     let slower = thrice(Kind::Queue, slow(0.4));
-    assert_line(
-        &against(Some(&refusing), &slower, &no_slower),
-        Inconclusive,
-        "baseline's own figure has failed",
-    );
+    assert_line(&against(Some(&refusing), &slower, &no_slower), Inconclusive, "baseline's messages failed");
     let stalled = run(Kind::Queue, &[healthy(), healthy().with_outage(2.0), healthy()], None);
     assert_line(&against(Some(&before), &stalled, &no_slower), Failed, "in trial 2");
     // A build whose hold has always been slower has not become worse.
@@ -394,7 +394,7 @@ fn a_baseline_hides_neither_failures_nor_an_outage_and_its_own_range_counts() {
     assert_line(
         &against(Some(&watched), &slower, &no_slower),
         Tolerated,
-        "broker alone; name its results with --results",
+        "output topic or queue with --results",
     );
     assert_line(&against(Some(&watched), &thrice(Kind::WatchedService, slow(0.3)), &no_slower), Failed, "");
 }
@@ -465,7 +465,7 @@ fn missing_results_that_a_limit_allows_may_not_come_in_a_row() {
 
     let mut story = healthy();
     story.fates[50..150].fill(Fate::Undelivered(0.01));
-    assert_line(&gate(&with_missing(story), &gates), Inconclusive, "none was completed");
+    assert_line(&gate(&with_missing(story), &gates), Inconclusive, "was completed");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use queuebench_model::{Interval, Metric, TRIALS_MIN};
 use super::{MainChange, Outcome, Value};
 use crate::{
     conclusion::{
-        Concluded, Reach, Subject, SubjectCurve,
+        Concluded, Origin, Reach, Subject, SubjectCurve,
         table::{Compared, Figure, Pairing},
     },
     run::Counted,
@@ -45,7 +45,9 @@ fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: Stri
         ratio: Some(ratio),
         ci95,
         outcome: Outcome::from_verdict(verdict, ci95),
+        origins: [rate_per_s; 2].map(|per_s| Some(Origin::Rate(per_s))),
         is_ranked: false,
+        has_limit: false,
     })
 }
 
@@ -78,6 +80,8 @@ fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metri
         ratio: rates_per_s[0].zip(rates_per_s[1]).map(|(first, second)| second / first),
         ci95: None,
         outcome,
+        origins: rates_per_s.map(|per_s| per_s.map(Origin::Rate)),
         is_ranked: false,
+        has_limit: false,
     })
 }

@@ -290,7 +290,7 @@ impl Objective {
             let side = if part * 2.0 > whole { "before" } else { "after" };
             let part = Scale::alone(Unit::Microseconds, part);
             Some(format!(
-                "most of the time passes {side} the acknowledgement ({} is {part})",
+                "most of the latency arises {side} the acknowledgement ({} is {part})",
                 response.title()
             ))
         })

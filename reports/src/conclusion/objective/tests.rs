@@ -64,7 +64,7 @@ fn the_answer_names_who_meets_it_and_why_another_does_not() {
         answer.headline,
         "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it. No message was lost."
     );
-    let why = "kafka misses the objective: end to end p99 is 410 ms in trial 3; most of the time passes after the acknowledgement";
+    let why = "kafka misses the objective: end to end p99 is 410 ms in trial 3; most of the latency arises after the acknowledgement";
     assert!(answer.details[0].starts_with(why), "{answer:?}");
 }
 
@@ -324,7 +324,7 @@ fn uncertain(us: u64) -> Clocks {
 #[test]
 fn only_a_limit_within_the_uncertainty_of_the_clocks_is_not_judged() {
     let far = Clocks { is_through_runner: true, ..uncertain(103_000) };
-    let why = "between 51.0 ms and 257 ms in trial 1: the shards' clocks are known only within ±103 ms; let the shards reach";
+    let why = "between 51.0 ms and 257 ms in trial 1: the clocks of the load generators (shards) agree only within ±103 ms; let the shards reach";
     assert_kafka(Verdict::NotJudged, why, with_clocks(154e3, far));
     // Every corrected latency was below zero.
     assert_kafka(Verdict::NotJudged, "is at most 103 ms", with_clocks(0.001, far));
@@ -338,7 +338,7 @@ fn only_a_limit_within_the_uncertainty_of_the_clocks_is_not_judged() {
 #[test]
 fn a_stored_sample_of_own_messages_proves_no_latency() {
     let sampled = Clocks { has_own_latencies_only: true, ..uncertain(10_000) };
-    assert_kafka(Verdict::NotJudged, "came back to their shard", with_clocks(34e3, sampled));
+    assert_kafka(Verdict::NotJudged, "both sent and received", with_clocks(34e3, sampled));
 }
 
 #[test]

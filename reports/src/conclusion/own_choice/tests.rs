@@ -50,7 +50,7 @@ fn nobody_wins_by_our_wait_and_the_first_caveat_names_it() {
     assert!(!leads_in_p95(&run));
     assert!(
         screen(&run)
-            .contains("a setting of queuebench could decide between nats (170 ms) and kafka (460 ms)"),
+            .contains("the difference between nats (170 ms) and kafka (460 ms) may come from a setting"),
         "{}",
         screen(&run)
     );

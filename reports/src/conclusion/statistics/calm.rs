@@ -166,7 +166,7 @@ pub(crate) fn describe_disturbance(run: &Run) -> Option<String> {
         "The figures leave the disturbed phases out; the record keeps them.".to_owned()
     } else {
         format!(
-            "Too few ran undisturbed in {}, so disturbed ones count there. Verdicts on losses are still valid, and comparisons are valid for a machine this busy.",
+            "Too few trials ran without other work on the machine in {}, so the figures there include disturbed ones. Verdicts on losses are still valid, and comparisons are valid for a machine this busy.",
             and(&mixed)
         )
     };

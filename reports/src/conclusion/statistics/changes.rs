@@ -8,7 +8,9 @@ use queuebench_model::NOISE_THRESHOLD;
 use super::median;
 
 /// Fewest runs on either side of a change.
-const STRETCH_MIN: usize = 3;
+const STRETCH_MIN: usize = 2;
+/// Fewest runs that can show a change.
+pub(crate) const RUNS_FOR_CHANGE: usize = 2 * STRETCH_MIN;
 
 /// Runs on either side of a candidate that the local test uses.
 const NEIGHBOURS: usize = 6;
@@ -41,7 +43,7 @@ fn places(values: &[f64]) -> Vec<usize> {
 
 /// Appends the change points of `values` in ascending order. `from` is the index of the first value in the series.
 fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
-    if values.len() < 2 * STRETCH_MIN {
+    if values.len() < RUNS_FOR_CHANGE {
         return;
     }
     let strength = |(at, (reach, margin)): (usize, (usize, f64))| -> Option<(f64, usize)> {
@@ -97,6 +99,7 @@ mod tests {
     fn a_change_point_is_marked_and_noise_is_not() {
         assert_eq!(places(&row(&[(12, 100.0), (10, 130.0)], 0.08, 1)), [12]);
         assert_eq!(places(&row(&[(8, 100.0), (8, 200.0), (8, 100.0)], 0.05, 2)), [8, 16]);
+        assert_eq!(places(&[25.0, 29.0, 189.0, 187.0, 187.0, 182.0]), [2]);
         assert_eq!(places(&[100.0; 20]), Vec::<usize>::new());
         let alarms = (0..300).filter(|seed| !places(&row(&[(30, 100.0)], 0.2, *seed)).is_empty()).count();
         assert!(alarms <= 9, "{alarms} of 300 rows of noise");

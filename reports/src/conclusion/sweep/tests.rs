@@ -29,7 +29,7 @@ fn sweep(axes: &[(&str, &str)], rates: &[[f64; 2]]) -> Sweep {
         if axes[0].key == "consumers" {
             run.profile["workload"]["consumers"] = values[0].parse::<u32>().unwrap().into();
         }
-        (run, String::new())
+        (run, format!("points/{}", values.join("-")))
     };
     let points = combinations(&axes).into_iter().zip(rates).map(point).collect();
     Sweep::from_records(Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points)
@@ -82,13 +82,12 @@ fn points_that_promise_different_things_are_told_apart_first() {
 }
 
 #[test]
-fn every_summary_names_the_settings_behind_a_lead() {
+fn the_page_and_the_markdown_name_the_settings_behind_a_lead() {
     let setup = Setup { changed_defaults: vec!["linger.ms=1".to_owned()], ..Setup::default() };
     let sweep = changed(&crossing(), |_, run| run.subjects[1].edit(|subject| subject.setup = setup.clone()));
-    for text in [sweep.markdown(), sweep.terminal("index.html".as_ref(), 200)] {
-        assert!(text.contains("kafka at its first point: not flushed"), "{text}");
-        assert!(text.contains("not default: linger.ms=1"), "{text}");
-    }
+    let text = sweep.markdown();
+    assert!(text.contains("kafka at its first point: not flushed"), "{text}");
+    assert!(text.contains("not default: linger.ms=1"), "{text}");
     let page = sweep.export(Format::Html).unwrap().unwrap();
     assert!(page.split_once("Point by point").unwrap().0.contains("not default: linger.ms=1"));
 }
@@ -234,9 +233,11 @@ fn the_worst_point_gives_the_verdict() {
 }
 
 #[test]
-fn the_page_includes_every_point_and_links_to_no_other_file() {
+fn the_page_includes_every_point_and_links_only_to_their_pages() {
     let page = crossing().export(Format::Html).unwrap().unwrap();
-    assert!(page.split(" href=\"").skip(1).all(|target| target.starts_with('#')));
+    assert!(
+        page.split(" href=\"").skip(1).all(|target| target.starts_with('#') || target.starts_with("points"))
+    );
     assert!(page.split_once("id=\"point-5\"").unwrap().1.contains("nats has the highest throughput: 1,600"));
 }
 
@@ -263,7 +264,10 @@ fn a_trend_says_that_a_point_is_not_verified() {
         }
     });
     let text = text(&sweep);
-    assert!(text.contains("500/s at 2; kafka goes from 100/s at 1 to 200/s at 2 (not verified)"), "{text}");
+    assert!(
+        text.contains("500/s from 1 to 2; kafka goes from 100/s at 1 to 200/s at 2 (not verified)"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -289,7 +293,7 @@ fn each_failed_upgrade_of_a_sweep_names_its_own_release() {
     });
     let text = text(&sweep);
     for release in releases {
-        assert!(text.contains(&format!("did not serve as {release}")), "{text}");
+        assert!(text.contains(&format!("was not serving on {release}")), "{text}");
     }
 }
 

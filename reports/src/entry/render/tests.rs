@@ -72,9 +72,9 @@ fn assert_sound(html: &str) {
 #[test]
 fn the_pairs_name_the_rule_that_judged_them() {
     let (mut run, histograms) = sample::run();
-    assert!(html(&run, &histograms).unwrap().contains("lies more than 5 % beyond equality"));
+    assert!(html(&run, &histograms).unwrap().contains("shows a difference of more than 5 %."));
     run.profile["trials"] = "auto".into();
-    assert!(html(&run, &histograms).unwrap().contains("lies beyond equality"));
+    assert!(html(&run, &histograms).unwrap().contains("shows a difference. With"));
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn record_contents_are_escaped() {
     let page = html(&run, &histograms).unwrap();
     assert_sound(&page);
     assert!(!page.contains("<img"), "no markup from the record");
-    assert_eq!(page.matches("<script").count(), 2, "only our own");
+    assert_eq!(page.matches("<script").count(), 3, "only our own");
     assert!(!page.contains("77762223"), "no template in the record is run");
     assert_sound(&html_runs(&[(&run, &histograms); 2]).unwrap());
 }
@@ -429,7 +429,7 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     for wanted in [
         "chart-capacity-wide",
         "chart-capacity-narrow",
-        "objective 5 ms",
+        "limit 5 ms",
         "Highest rate",
         "42,100",
         "✗</span> failed",

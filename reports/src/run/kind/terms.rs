@@ -79,7 +79,7 @@ pub(super) const GROUP_ONLY: Terms = Terms {
     delivered: "passed",
     all_kept: None,
     latency_ends: Some(
-        "the group has passed it. The broker shows that only within a range, and the charts have its upper end",
+        "the consumer group has committed or acknowledged it. The broker shows only a range for that time, and the charts have its upper end",
     ),
     ..RESULTS
 };
@@ -118,7 +118,7 @@ pub(super) const CALLS: Terms = Terms {
     verdict_heading: "errors",
     none_lost: "none failed",
     nothing_lost: "no call failed",
-    must_keep: "no call fails unless it allows that",
+    must_keep: "no call fails, unless a limit allows failures",
     counts: "What the calls returned, over all phases and trials. A call that outlasts its deadline has failed. The \
              run does not check what a call did.",
     default_operation: None,

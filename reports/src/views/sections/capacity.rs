@@ -40,7 +40,7 @@ impl Sections<'_> {
             "One line per system through the rates that were tried; a ring marks where the objective broke.";
         let chart = Chart::new("chart-capacity", &title, description, Plot::LoadCurve(plot));
         let chart = Chart {
-            table: table(search, metric),
+            table: table_of_search(search, self.run.counted),
             ..chart.with_caption(&capitalized(&title)).with_widths(Width::BOTH)
         };
         let promise = self.run.kind.terms.must_keep;
@@ -115,7 +115,8 @@ fn points(capacity: &Capacity, metric: Metric) -> Vec<LoadPoint> {
         .collect()
 }
 
-fn table(search: &CapacitySearch, metric: Metric) -> CaptionedTable {
+pub(crate) fn table_of_search(search: &CapacitySearch, counted: Counted) -> CaptionedTable {
+    let (metric, _) = shown(search, counted);
     let rows = search.subjects.iter().flat_map(|capacity| {
         capacity.probes.iter().map(|probe| {
             vec![

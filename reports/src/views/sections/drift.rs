@@ -28,7 +28,7 @@ impl Sections<'_> {
             });
             charts.extend(quantities.into_iter().filter_map(|it| self.trend(index, trends, it)));
         }
-        let text = "One long trial of each system. Drift is a change under a constant load that noise does not explain; it is judged from 30 s on. Only a database tells its size on disk; the files of a log grow too.";
+        let text = "One long trial of each system. Drift is a change under a constant load that noise does not explain; it is judged from 30 s on. Size on disk is shown only for a database: the log of a broker grows with every message.";
         let findings = drifts(self.run);
         Some(Section { findings, ..section("drift", "Under a lasting load", text, "pair", charts)? })
     }
@@ -69,6 +69,8 @@ impl Sections<'_> {
         }
         let written =
             |value| if is_bytes { significant(value, 3) } else { Scale::alone(quantity.unit(), value) };
-        timeline.chart(&format!("chart-drift-{index}-{}", quantity as u8), &title, &written)
+        let limit = self.limit_line(Some(&first.phase), super::p95_metric(first.end_to_end));
+        let chart = timeline.chart(&format!("chart-drift-{index}-{}", quantity as u8), &title, &written)?;
+        Some(chart.with_limit(limit.filter(|_| quantity == Quantity::Latency)))
     }
 }

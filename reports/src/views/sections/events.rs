@@ -92,7 +92,8 @@ impl Sections<'_> {
                 if end_to_end { window.end_to_end_p95_us } else { window.response_p95_us }
             });
             let title = capitalized(quantity_title(Quantity::Latency, end_to_end)) + &self.with_work();
-            p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us))
+            let chart = p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us));
+            chart.map(|chart| chart.with_limit(self.limit_line(None, super::p95_metric(end_to_end))))
         };
         let text = "Each system's trial with the median p95. Rates are moving averages. A grey band is an event, until it was over for the first system. A pale blue one is before or after the measured load.";
         let on_marks = " Where messages went wrong, a trial with such messages is shown instead. Bars below the axis show when lost and still queued messages were acknowledged, and when repeated and altered ones were sent.";

@@ -99,7 +99,9 @@ impl Sections<'_> {
         let highest = self.run.throughput_phase().unwrap_or_else(|| steady.clone());
         let (subjects, headings) = self.grouped();
         let all = [(self.run.latency_metric(&steady), steady), (self.run.rate_metric(&highest), highest)]
-            .map(|(metric, phase)| self.figures(&subjects, &phase, metric, None));
+            .map(|(metric, phase)| {
+                self.figures(&subjects, &phase, metric, self.run.drawn_limit(Some(&phase), metric))
+            });
         self.side_by_side("latency", "p95 and throughput", &subjects, &headings, all.into())
     }
 

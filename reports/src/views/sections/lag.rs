@@ -1,6 +1,6 @@
 //! The first screen of a service: what it finishes, its lag and its latency, on one time axis.
 
-use queuebench_model::{Fate, Metric, Phase, Unit};
+use queuebench_model::{Fate, Phase};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
     chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
@@ -64,7 +64,7 @@ impl Sections<'_> {
 
         let mut text = vec!["Rates are moving averages. The lag counts only this run's messages."];
         if self.services().any(|service| !service.figures.open_ends().is_empty()) {
-            text.push("The lines end where the group has passed a message, and leave out any further stage.");
+            text.push("The lines count a message as done once the group has committed or acknowledged it, and leave out any further stage.");
         } else if self.run.kind.proof == Proof::GroupOnly {
             text.push("The true p95 lies below its line.");
         }
@@ -124,9 +124,9 @@ impl Sections<'_> {
             }
         } else if self.run.kind.proof == Proof::GroupOnly {
             Titles {
-                rate: "Messages offered, and passed by the group",
-                lag: "Lag: messages that the group has not passed",
-                latency: "p95 at most, by when a message was due",
+                rate: "Messages offered, and consumed by the group",
+                lag: "Lag: messages that the group has not consumed",
+                latency: "Upper bound of the p95, at each message's due time",
             }
         } else {
             let mut results = self.services().filter_map(|service| service.figures.results.as_ref());
@@ -139,25 +139,16 @@ impl Sections<'_> {
                 latency: if is_ambiguous {
                     "p95 until a message's first result"
                 } else if lacks_results && !self.run.trials().any(|trial| trial.has_failed_p95) {
-                    "p95 of those with a result, by when a message was due"
+                    "p95 of those with a result, at each message's due time"
                 } else {
-                    "p95, by when a message was due"
+                    "p95, at each message's due time"
                 },
             }
         }
     }
 
     fn latency_panel(&self, title: &str, shown: &[Shown<'_>]) -> StackPanel {
-        let conditions = self.run.objective().into_iter().flat_map(|objective| &objective.conditions);
-        let limit = conditions
-            .filter(|condition| {
-                condition.metric().is_end_to_end() && condition.metric().unit() == Unit::Microseconds
-            })
-            .min_by_key(|condition| condition.metric() != Metric::EndToEndP95)
-            .map(|condition| {
-                let us = condition.limit();
-                (us, format!("limit of {}: {}", condition.metric().title(), latency_tick(us)))
-            });
+        let limit = self.percentile_limit_line(None, true);
         let lines: Vec<Line> =
             shown.iter().map(|one| one.line(one.progress.p95_us.iter().copied())).collect();
         let axis =

@@ -110,7 +110,8 @@ impl Sections<'_> {
             row.push(at(1.0));
             row
         });
-        let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest });
+        let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest })
+            .with_limit(self.percentile_limit_line(Some(phase), kind == Kind::EndToEnd));
         Some(chart.with_caption(&caption).with_widths(widths).with_data(&head, rows))
     }
 
@@ -126,10 +127,9 @@ impl Sections<'_> {
         ];
         let explained = if self.run.counted == Counted::Messages {
             kinds.push(("end to end", Kind::EndToEnd, Metric::EndToEndP95));
-            "= due to acknowledged; service = sent to acknowledged; lag = due to sent, queuebench's own share; end to end \
-             = due to received by the consumer."
+            "= from the due time to the acknowledgement; service = from sending to the acknowledgement; lag = from the due time to sending, which is queuebench's own delay; end to end = from the due time until a consumer has it."
         } else {
-            "= due to answered; service = sent to answered; lag = due to sent, queuebench's own share."
+            "= from the due time to the response; service = from sending to the response; lag = from the due time to sending, which is queuebench's own delay."
         };
         let all: Vec<(&Subject, Vec<Part>)> = self
             .run

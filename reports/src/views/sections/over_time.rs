@@ -6,7 +6,7 @@ use queuebench_outputs::{
     chart::{Band, Chart, Ink, Line, Panel, Plot},
 };
 
-use super::Sections;
+use super::{Sections, p95_metric};
 use crate::{
     conclusion::{Subject, TrialSeries},
     text::{or_dash, plural, significant},
@@ -48,7 +48,7 @@ const CORES: [(&str, Figure); 2] = [
 const STORAGE: [(&str, &str, (&str, Figure), &str); 2] = [
     (
         "stored",
-        "CaptionedTable size",
+        "Table size",
         ("MB", |window| Some(window.stored_bytes? as f64 / 1e6)),
         "Megabytes of the queue's table with its indexes.",
     ),
@@ -103,6 +103,8 @@ impl Sections<'_> {
             };
             columns.iter().zip(strokes.iter().copied()).map(line).collect()
         });
+        let limit = self.limit_line(None, p95_metric(self.is_end_to_end()));
+        let charts = charts.into_iter().map(|chart| chart.with_limit(limit.clone())).collect();
         let window = shown.iter().map(|(_, trial)| trial.series.window_s).fold(0.0, f64::max);
         let which = match shown.iter().map(|(subject, _)| subject.trials.len()).max() {
             Some(trials) if trials > 1 => " Each system's trial with the median p95 is shown.",
@@ -279,7 +281,7 @@ impl Theme<'_> {
 /// Says why a line of the p95 has gaps, if it has failed somewhere in these trials.
 pub(super) fn note_on_failed_p95(shown: &[(&Subject, &TrialSeries)]) -> Option<&'static str> {
     if shown.iter().any(|(_, trial)| trial.has_failed_p95) {
-        Some("The p95 has a gap wherever it failed, which is when over 5 % of the load did.")
+        Some("The line of the p95 has a gap wherever over 5 % of the load failed.")
     } else {
         None
     }

@@ -34,8 +34,7 @@ impl Sections<'_> {
                 .to_owned();
         if charts.len() > before {
             text.push_str(
-                " Each point is a phase, and only phases with the same workload are joined. A ring marks a system at \
-                 its limit: it fell behind, or the phase is closed, so that its latency is that of the number in flight.",
+                " Each point is a phase, and only phases with the same workload are joined. A ring marks a system at its limit: it fell behind, or the phase is a closed loop, whose latency depends on the number in flight.",
             );
         }
         if windows {
@@ -123,6 +122,8 @@ impl Sections<'_> {
             return None;
         }
         let title = if caption.is_empty() { TITLE.to_owned() } else { format!("{TITLE}, {caption}") };
+        let limit =
+            self.run.latency_phase().and_then(|phase| self.limit_line(None, self.run.latency_metric(&phase)));
         let id = format!("chart-rate-{index}");
         let description = "One line per system; a ring marks a system at its limit.";
         let row = |name: &String, (per_s, us): &(f64, f64)| vec![name.clone(), rate(*per_s), millis(*us)];
@@ -130,7 +131,8 @@ impl Sections<'_> {
             .iter()
             .flat_map(|curve| curve.points.iter().map(move |point| row(&curve.name, point)))
             .collect();
-        let chart = Chart::new(&id, &title, description, Plot::Rates(curves)).with_widths(widths);
+        let chart =
+            Chart::new(&id, &title, description, Plot::Rates(curves)).with_widths(widths).with_limit(limit);
         Some(
             chart
                 .with_caption(caption)

@@ -54,7 +54,7 @@ impl Sections<'_> {
             rate_axis: Axis::linear(0.0, 1.05 * highest.min(RATE_AXIS * highest_offered)),
             rate_title: format!("{} offered and {done}", capitalized(counted.many())),
             latency_title: format!(
-                "p95, by when {} {}",
+                "p95, at the time when {} {}",
                 counted.a(),
                 if is_by_due_time { "was due" } else { "arrived" }
             ),
@@ -94,7 +94,8 @@ impl Sections<'_> {
             ["System", "From s", "Offered/s", &format!("{}/s", capitalized(done)), "p95 ms", "Backlog"];
         let rows =
             shown.iter().flat_map(|(subject, trial)| trial.moments.iter().map(|moment| row(subject, moment)));
-        let chart = Chart::new("chart-replay", TITLE, &description, Plot::Replay(plot));
+        let chart = Chart::new("chart-replay", TITLE, &description, Plot::Replay(plot))
+            .with_limit(self.limit_line(None, crate::views::curve::metric(counted)));
         let chart = chart.with_caption("").with_widths(Width::BOTH).with_data(&head, rows);
         let findings = self.run.subjects.iter().filter_map(where_messages_lie).collect();
         Some(Section { findings, ..section("replay", TITLE, &text.join(" "), "one", vec![chart])? })

@@ -5,17 +5,25 @@ use queuebench_model::Metric;
 
 use crate::{
     conclusion::{
-        Subject,
+        Mark, Origin, Subject,
         sweep::{Measure, Point, Sweep},
     },
     text::{Scale, capitalized},
-    views::palette::Palette,
-    words::summary_table::delivery,
+    views::{
+        palette::Palette,
+        tables::{flag, target},
+    },
+    words::{marks::other_miss, summary_table::delivery},
 };
 
-pub(super) fn table(sweep: &Sweep, palette: &Palette) -> Value {
+/// The id of a point's fold.
+pub(super) fn id(point: &Point) -> String {
+    format!("point-{}", point.index + 1)
+}
+
+/// The table's measures, each with its unit.
+pub(super) fn columns(sweep: &Sweep) -> Vec<(Measure, Scale)> {
     let measures = sweep.tabled();
-    let leading = sweep.leading();
     let scale = |measure: &Measure| {
         // The percentiles of a latency share a unit.
         let is_latency = |it: &Measure| it.metric.is_end_to_end() || it.metric.is_response_time();
@@ -26,8 +34,12 @@ pub(super) fn table(sweep: &Sweep, palette: &Palette) -> Value {
             alike.flat_map(|other| sweep.figures(other)).map(|figure| figure.median),
         )
     };
-    let scales = Vec::from_iter(measures.iter().map(scale));
-    let column = |(measure, scale): (&Measure, &Scale)| {
+    measures.iter().map(|measure| (measure.clone(), scale(measure))).collect()
+}
+
+pub(super) fn table(sweep: &Sweep, columns: &[(Measure, Scale)], palette: &Palette) -> Value {
+    let leading = sweep.leading();
+    let column = |(measure, scale): &(Measure, Scale)| {
         context! {
             title => match measure.metric {
                 // They stand on both sides of the p95, whose heading says the rest.
@@ -40,24 +52,34 @@ pub(super) fn table(sweep: &Sweep, palette: &Palette) -> Value {
         }
     };
     let row = |point: &Point, subject: &Subject| {
-        let cell =
-            |(measure, scale): (&Measure, &Scale)| Some(scale.figure(&point.figure(&subject.name, measure)?));
         context! {
             subject => context! { name => &subject.name, place => Serde(palette.place(&subject.name)) },
-            cells => Serde(Vec::from_iter(measures.iter().zip(&scales).map(cell))),
+            cells => columns.iter().map(|column| cell(point, subject, column)).collect::<Value>(),
             survives => subject.kind.has_promise.then(|| subject.promise.brief()),
             verdict => Serde(delivery(&point.run, subject)),
         }
     };
     let group = |point: &Point| {
         let rows = point.run.subjects.iter().map(|subject| row(point, subject));
-        context! { label => point.values.join(", "), rows => rows.collect::<Value>() }
+        context! { id => id(point), label => point.values.join(", "), rows => rows.collect::<Value>() }
     };
     context! {
         keys => Vec::from_iter(sweep.axes.iter().map(|axis| axis.key.as_str())).join(", "),
-        columns => measures.iter().zip(&scales).map(column).collect::<Value>(),
+        columns => columns.iter().map(column).collect::<Value>(),
         has_promises => sweep.each().any(|run| run.kind.has_promise),
         verdict => sweep.each().next().map(|run| capitalized(run.kind.terms.verdict_heading)),
         groups => sweep.points.iter().map(group).collect::<Value>(),
+    }
+}
+
+fn cell(point: &Point, subject: &Subject, (measure, scale): &(Measure, Scale)) -> Value {
+    let (run, phase, metric) = (&point.run, &measure.phase, measure.metric);
+    context! {
+        figure => Serde(point.figure(&subject.name, measure).map(|figure| scale.figure(&figure))),
+        has_failed => subject.has_failed(phase, metric),
+        href => format!("{}-{}", id(point), target(run, subject, &Origin::Phase(phase.clone()))),
+        is_missed => run.mark(subject, phase, metric) == Mark::Missed,
+        other_miss => other_miss(run, subject, phase, metric),
+        flag => flag(run, subject, phase, metric).filter(|_| !metric.is_cost()),
     }
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::{Concluded, ReadCount},
+    conclusion::{Concluded, FindingKind, ReadCount},
     run::{Counted, Proof},
     text::{count, significant},
     views::palette::Palette,
@@ -86,6 +86,10 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
         .map(|subject| {
             let concluded = run.about(subject);
             let errors = concluded.errors.iter().filter(|_| subject.kind.proof == Proof::Calls);
+            // They say why a guarantee is kept although messages are missing.
+            let excuses =
+                [FindingKind::AllowedLoss, FindingKind::AllowedWitnessLoss, FindingKind::Undelivered];
+            let excuses = excuses.into_iter().filter_map(|kind| run.finding(subject, kind));
             LedgerRow {
                 subject: name(subject, palette),
                 counts: fields.iter().map(|(_, field)| count(field(&concluded.counts))).collect(),
@@ -100,6 +104,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
                     .violations
                     .iter()
                     .cloned()
+                    .chain(excuses.map(ToString::to_string))
                     .chain(concluded.not_verified().map(str::to_owned))
                     .chain(errors.map(|(text, times)| format!("{} × {text}", count(*times))))
                     .collect(),

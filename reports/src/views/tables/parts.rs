@@ -16,12 +16,15 @@ pub(crate) fn parts(run: &Concluded) -> Option<CaptionedTable> {
     let mut rows = Vec::new();
     for subject in &run.subjects {
         for phase in run.measured_phases() {
-            let own = run.breakdowns(subject, &phase).into_iter().flat_map(rows_of);
-            rows.extend(own.map(|row| [vec![subject.name.clone(), phase.clone()], row].concat()));
+            for (trial, breakdown) in run.breakdowns(subject, &phase) {
+                let place = [subject.name.clone(), phase.clone(), (trial + 1).to_string()];
+                rows.extend(rows_of(breakdown).into_iter().map(|row| [&place[..], &row].concat()));
+            }
         }
     }
-    let head = ["System", "Phase", "Part", "Messages", "p50", "p95", "p99", "Largest backlog"];
-    (!rows.is_empty()).then(|| CaptionedTable::new("The slowest groups and topics of one trial", &head, rows))
+    let head = ["System", "Phase", "Trial", "Part", "Messages", "p50", "p95", "p99", "Largest backlog"];
+    (!rows.is_empty())
+        .then(|| CaptionedTable::new("The slowest groups and topics of each trial", &head, rows))
 }
 
 fn rows_of(breakdown: &Breakdown) -> Vec<Vec<String>> {

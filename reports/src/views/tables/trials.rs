@@ -1,107 +1,96 @@
-//! Every trial, phase by phase.
+//! The tables of single trials, to which every figure of a page links.
+//!
+//! A figure's [`Origin`] names a *group* of rows. [`target`] gives the group's id both to the link and to the table.
 
-use indexmap::IndexMap;
-use queuebench_model::{LoadVerdict, Model};
+use queuebench_model::Metric;
 use serde::Serialize;
 
-use super::{Name, name, row_id};
+use super::Name;
 use crate::{
-    conclusion::Concluded,
-    run::Counted,
-    text::{count, millis, or_dash, rate},
+    conclusion::{Concluded, Origin, Subject},
+    text::Scale,
     views::palette::Palette,
 };
 
-/// Every measured phase of every trial.
+mod curve;
+mod phases;
+mod search;
+mod whole;
+
+/// One kind of trial.
 #[derive(Debug, Serialize)]
 pub(crate) struct Trials {
+    title: &'static str,
+    /// Each group repeats it, so that a reader who follows a link sees it.
     head: Vec<String>,
-    groups: Vec<TrialGroup>,
+    groups: Vec<Group>,
 }
 
 #[derive(Debug, Serialize)]
-struct TrialGroup {
+struct Group {
     id: String,
     subject: Name,
-    phase: String,
-    rows: Vec<Vec<String>>,
+    /// Its phase or its rate.
+    label: String,
+    rows: Vec<Row>,
 }
 
-/// Indices of the columns that apply only to messages.
-const RECEIVED: usize = 3;
-const END_TO_END: usize = 9;
-
-pub(crate) fn trials(run: &Concluded, palette: &Palette) -> Trials {
-    let mut groups = Vec::new();
-    for subject in &run.subjects {
-        let mut by_phase: IndexMap<&str, Vec<Vec<String>>> = IndexMap::new();
-        for trial in &subject.trials {
-            for phase in trial.phases.iter().filter(|phase| phase.measured) {
-                let ms = |us: f64, count: u64| or_dash((count > 0).then(|| millis(us)));
-                let response = &phase.response_us;
-                let load = match (phase.model, phase.load_verdict) {
-                    (_, LoadVerdict::GeneratorLimited) => "limited by queuebench",
-                    (_, LoadVerdict::OfferedRateNotReached) if phase.is_short_by_failures() => {
-                        "requests failed"
-                    }
-                    (_, LoadVerdict::OfferedRateNotReached) => "fell behind",
-                    (Model::Closed, _) => "closed",
-                    (Model::Open, _) => "as planned",
-                };
-                let machine = match (phase.is_left_out, phase.is_disturbed()) {
-                    (true, _) => ", disturbed, left out",
-                    (false, true) => ", disturbed",
-                    (false, false) => "",
-                };
-                by_phase.entry(&phase.name).or_default().push(vec![
-                    (trial.index + 1).to_string(),
-                    or_dash(phase.offered_per_s.map(rate)),
-                    rate(phase.achieved_per_s),
-                    rate(phase.received_per_s),
-                    ms(response.p50, response.count),
-                    ms(response.p95, response.count),
-                    ms(response.p99, response.count),
-                    ms(response.p999, response.count),
-                    ms(response.max, response.count),
-                    ms(phase.end_to_end_us.p95, phase.end_to_end_us.count),
-                    ms(phase.schedule_lag_us.p99, phase.schedule_lag_us.count),
-                    count(phase.errors + phase.unknown),
-                    format!("{load}{machine}"),
-                ]);
-            }
-        }
-        for (phase, rows) in by_phase {
-            groups.push(TrialGroup {
-                id: row_id(run, subject, phase),
-                subject: name(subject, palette),
-                phase: phase.to_owned(),
-                rows,
-            });
-        }
-    }
-    let mut head = [
-        "Trial",
-        "Offered /s",
-        "Achieved /s",
-        "Received /s",
-        "p50 ms",
-        "p95 ms",
-        "p99 ms",
-        "p99.9 ms",
-        "max ms",
-        "End to end p95 ms",
-        "Lag p99 ms",
-        "Errors",
-        "Load",
-    ]
-    .map(str::to_owned)
-    .to_vec();
-    if run.counted == Counted::Operations {
-        // Operations have no consumer.
-        for column in [END_TO_END, RECEIVED] {
-            head.remove(column);
-            groups.iter_mut().flat_map(|group| &mut group.rows).for_each(|row| drop(row.remove(column)));
-        }
-    }
-    Trials { head, groups }
+#[derive(Debug, Serialize)]
+struct Row {
+    /// Like `trial 2`, or `median`.
+    title: String,
+    cells: Vec<Cell>,
+    /// Whether it has the figures that link here.
+    is_shown_above: bool,
 }
+
+#[derive(Debug, Default, Serialize)]
+struct Cell {
+    text: String,
+    /// Whether it missed a limit of the user's.
+    is_missed: bool,
+}
+
+impl From<String> for Cell {
+    fn from(text: String) -> Self {
+        Self { text, is_missed: false }
+    }
+}
+
+impl Row {
+    fn plain(title: String, texts: impl IntoIterator<Item = String>) -> Self {
+        Self { title, cells: texts.into_iter().map(Cell::from).collect(), is_shown_above: false }
+    }
+
+    fn shown_above(self) -> Self {
+        Self { is_shown_above: true, ..self }
+    }
+}
+
+/// All trials of a run. They have the figures of its own table and limits, and the `further` ones in these units.
+pub(crate) fn trials(run: &Concluded, palette: &Palette, further: &[(Metric, Scale)]) -> Vec<Trials> {
+    let all = [
+        curve::table(run, palette),
+        search::table(run, palette),
+        phases::table(run, palette, further),
+        whole::table(run, palette),
+    ];
+    all.into_iter().filter(|table| !table.groups.is_empty()).collect()
+}
+
+/// The id of the rows from which a subject's figure comes. A page with several runs puts a prefix before it.
+pub(crate) fn target(run: &Concluded, subject: &Subject, origin: &Origin) -> String {
+    let subject = run.subjects.iter().position(|other| other.name == subject.name).unwrap_or(0);
+    match origin {
+        Origin::Phase(phase) => {
+            let phase = run.measured_phases().iter().position(|name| name == phase).unwrap_or(0);
+            format!("data-{subject}-{phase}")
+        }
+        Origin::Rate(per_s) => format!("curve-{subject}-{per_s}"),
+        Origin::Search => format!("search-{subject}"),
+        Origin::WholeTrials => format!("whole-{subject}"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -66,8 +66,10 @@ fn thin_parts(run: &Concluded) -> Option<Caveat> {
 /// What an import could not keep of its file.
 pub(crate) fn not_as_written(run: &Concluded) -> Option<Caveat> {
     let all = &run.profile.differences;
-    let text =
-        format!("The load differs from its file: {}. Compare it with no published result.", all.join("; "));
+    let text = format!(
+        "The load differs from its file: {}. Do not compare it with published results.",
+        all.join("; ")
+    );
     (!all.is_empty()).then(|| Caveat::new("Not as written", text))
 }
 
@@ -78,7 +80,7 @@ fn missing(run: &Concluded) -> Option<Caveat> {
     (!texts.is_empty()).then(|| Caveat::new("Not measured", format!("{}.", texts.join("; "))))
 }
 
-/// The caveats that stand below the answer, and the others as notes that no summary leaves out.
+/// The caveats that stand below the answer, and the others as notes that every summary names.
 pub(crate) fn split(mut all: Vec<Caveat>) -> (Vec<summary::Caveat>, Vec<Note>) {
     // One caveat is enough to ask for a quiet machine, and the answer says that it is a first look.
     let asks_for_quiet = |caveat: &Caveat| caveat.text.ends_with(QUIET);
@@ -88,7 +90,7 @@ pub(crate) fn split(mut all: Vec<Caveat>) -> (Vec<summary::Caveat>, Vec<Note>) {
         (is_repeat, caveat.title.starts_with(WarningCode::TooFewTrials.title()))
     });
     let others = all.split_off(CAVEATS_MAX.min(all.len()));
-    let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Grave };
+    let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Caveat };
     (
         all.into_iter().map(|Caveat { title, text }| summary::Caveat { title, text }).collect(),
         others.into_iter().map(note).collect(),

@@ -60,7 +60,7 @@ fn delivery_limit(concluded: &SubjectConclusion) -> Option<String> {
         effects.filter(|(jobs, _)| *jobs > 0).map(|(jobs, what)| format!("{} {what}", count(jobs))).collect();
     let name = &concluded.name;
     Some(format!(
-        "{name} obeyed {setting}, which also counts deliveries that no worker finished: {}.",
+        "{name} enforced {setting}, which also counts deliveries that no worker finished: {}.",
         and(&effects)
     ))
 }

@@ -39,7 +39,9 @@ fn wait(DecidingWait { subject, metric, rate_per_s, figure_us, wait }: &Deciding
             )
         }
         WaitCause::Prefetch => {
-            format!("Up to {part} passed in a busy consumer's prefetch, although another was free.")
+            format!(
+                "Up to {part} was spent in a busy consumer's prefetch, although another consumer was free."
+            )
         }
         WaitCause::Batch => format!("Up to {part} is waiting inside queuebench, mostly for a batch."),
         WaitCause::Pacer => {

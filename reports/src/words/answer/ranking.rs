@@ -120,7 +120,10 @@ impl Question<'_> {
             ),
             Standing::OwnChoice => {
                 let named = self.few(best, |entry| format!("{} ({})", entry.name(), self.figure(entry)));
-                unknown(&format!("a setting of queuebench could decide between {}", and(&named)))
+                unknown(&format!(
+                    "the difference between {} may come from a setting of queuebench",
+                    and(&named)
+                ))
             }
             Standing::Unsent => unknown("a part of the load was never sent"),
             Standing::ClocksUncertain => unknown("the shards' clocks are too uncertain"),

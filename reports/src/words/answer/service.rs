@@ -131,8 +131,7 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
         )
     } else if services(run).any(|(subject, _)| subject.kind.proof == Proof::GroupOnly) {
         Some(
-            "The broker shows only that the group has passed a message, and about when. The service may have dropped it; \
-             `--results` shows that, with exact latencies.",
+            "The broker shows only that the group has committed or acknowledged a message, and about when. The service may have dropped it; with `--results`, the run checks that and gives exact latencies.",
         )
     } else {
         None
@@ -143,7 +142,7 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
         let mut facts = of_group(&subject.name, group, service.movement);
         if group.of_others.or(group.further_deliveries) > Some(0) && service.figures.results.is_none() {
             facts.push(
-                "If those are its own retries, the figures miss them: give `--then` the name of its input."
+                "If those are its own retries, the figures miss them: give `--then` the name of the service's input topic or queue."
                     .to_owned(),
             );
         }
@@ -202,7 +201,7 @@ fn without_ids(name: &str, service: &Service) -> Option<Caveat> {
     );
     if !service.hides_work {
         text.push_str(
-            " It assumes one pass for each message. If one can pass there twice, repeat its `--then`.",
+            " queuebench assumes that each message goes through that stage once. If a message can go through it twice, give that `--then` twice.",
         );
     }
     Some(Caveat::new("Stage without ids", text))
@@ -213,7 +212,7 @@ fn not_allowed(run: &Concluded, subject: &Subject) -> Option<Caveat> {
     let holds = |result: &GateResult| {
         result.holds && result.subject == subject.name && result.metric == Metric::MissingShare.key()
     };
-    let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and soak test. It never allows a service to stop.";
+    let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and soak test. A service that stops giving results still fails.";
     (run.about(subject).is_broken() && run.gates().iter().any(|verdict| holds(&verdict.result)))
         .then(|| Caveat::new("Not allowed", text.to_owned()))
 }
@@ -251,7 +250,7 @@ fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
 fn unexpected_result(results: &ResultFigures) -> String {
     if let Some(fields) = &results.unexpected_fields {
         return format!(
-            ". One has another value or none in {}. It has {fields}.",
+            ". One result has another value or none in {}. That result has {fields}.",
             and(&results.unmet_places)
         );
     }
@@ -270,7 +269,7 @@ fn of_group(name: &str, group: &GroupFigures, movement: Movement) -> Vec<String>
             all.push(format!("The group of {name} did not move for {}.", span(seconds)))
         }
         Movement::InSteps(seconds) => {
-            all.push(format!("The group of {name} moved in steps, after up to {}.", span(seconds)));
+            all.push(format!("The group of {name} committed in batches, up to {} apart.", span(seconds)));
         }
     }
     if !group.still_partitions.is_empty() {
@@ -288,7 +287,10 @@ fn of_group(name: &str, group: &GroupFigures, movement: Movement) -> Vec<String>
         ));
     }
     if let Some(added @ 1..) = group.of_others {
-        all.push(format!("Others sent {name} {} meanwhile, which count as lag and wait.", messages(added)));
+        all.push(format!(
+            "Others sent {name} {} meanwhile, which add to its lag and latency.",
+            messages(added)
+        ));
     }
     if let Some(further @ 1..) = group.further_deliveries {
         all.push(format!(
@@ -327,7 +329,7 @@ pub(super) fn results(run: &Concluded) -> Vec<String> {
 
 fn typical_result(name: &str, results: &ResultFigures) -> Option<String> {
     let example = match &results.typical_fields {
-        Some(fields) => format!("{fields}. A run on a terminal shows its values."),
+        Some(fields) => format!("{fields}. Its values are shown only if the output is a terminal."),
         None => results.typical_example.clone()?,
     };
     Some(format!("Without --expect, any result counts. A typical one of {name} has {example}"))

@@ -24,7 +24,7 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 fn forgotten(run: &Concluded, subject: &Subject) -> Option<String> {
     let outrun = run.about(subject).outrun_child.as_ref()?;
     Some(format!(
-        "queuebench's consumers of {} forgot {} messages before {} had delivered its copy. Raise `window`.",
+        "queuebench's consumers of {} stopped tracking {} messages before {} had delivered its copy. Raise the composite's `window`, so that they track more.",
         subject.name,
         count(outrun.forgotten),
         outrun.child

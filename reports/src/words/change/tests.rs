@@ -151,7 +151,6 @@ fn a_label_names_only_what_differs() {
     }
     let run = two(SLOWER, |it| it.settings["connections"] = 4.into());
     assert_says(&run, "From nats with connections = 1 to 4: p95 48 % higher");
-    assert!(crate::terminal::summary_within(&run, None, 100).contains("new (connections = 4): not flushed"));
     assert!(
         crate::render::html(&run, &Histograms::default()).unwrap().contains("decisive\">connections = 4<")
     );

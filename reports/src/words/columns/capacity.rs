@@ -44,7 +44,7 @@ fn why_at_least(limit: CapacityLimit) -> Option<&'static str> {
     match limit {
         CapacityLimit::Slo => None,
         CapacityLimit::Harness => Some("at least: limited by queuebench"),
-        CapacityLimit::UpperBound => Some("at least: no higher rate allowed"),
+        CapacityLimit::UpperBound => Some("at least: the search reached its highest rate"),
         CapacityLimit::Time => Some("at least: time was up"),
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct CurveCell {
     pub(crate) aside: Option<String>,
     /// What a narrow column has in place of the two.
     pub(crate) brief: Option<String>,
+    /// The rate whose trials show it.
+    pub(crate) rate_per_s: f64,
 }
 
 impl CurveColumn {
@@ -59,7 +61,7 @@ impl CurveColumn {
     pub(crate) fn cell(&self, run: &Concluded, subject: &Subject) -> Option<CurveCell> {
         let found = || run.curves()?.subject(&subject.name);
         match self {
-            Self::Latency(rate_per_s) => latency(found()?, *rate_per_s, scale(run)),
+            Self::Latency(rate_per_s) => latency(found()?, *rate_per_s, curve_scale(run)),
             Self::KeptUp => kept_up(run, found()?),
             Self::Held => {
                 let hold = found()?.holds.last()?;
@@ -67,12 +69,12 @@ impl CurveColumn {
                     let (value, why) =
                         if hold.undecided { ("inconclusive", "at") } else { ("none", "falls behind at") };
                     let aside = Some(format!("{why} {}/s", rate(hold.offered_per_s)));
-                    return Some(CurveCell { aside, ..CurveCell::plain(value) });
+                    return Some(CurveCell { aside, ..CurveCell::plain(value, hold.offered_per_s) });
                 }
                 let p95 = format!("p95 {}", Scale::alone(Unit::Microseconds, hold.p95_us));
                 Some(CurveCell {
                     aside: Some(p95),
-                    ..CurveCell::plain(&format!("{}/s", rate(hold.offered_per_s)))
+                    ..CurveCell::plain(&format!("{}/s", rate(hold.offered_per_s)), hold.offered_per_s)
                 })
             }
         }
@@ -80,13 +82,13 @@ impl CurveColumn {
 }
 
 impl CurveCell {
-    fn plain(value: &str) -> Self {
-        Self { value: value.to_owned(), ..Self::default() }
+    fn plain(value: &str, rate_per_s: f64) -> Self {
+        Self { value: value.to_owned(), rate_per_s, ..Self::default() }
     }
 }
 
 /// One unit for all columns of latency.
-fn scale(run: &Concluded) -> Scale {
+pub(crate) fn curve_scale(run: &Concluded) -> Scale {
     let kept = run.curves().into_iter().flat_map(Curves::points).filter(|point| point.kept_up());
     Scale::for_values(Unit::Microseconds, kept.map(|point| point.median(|step| step.p95_us)))
 }
@@ -95,11 +97,10 @@ fn latency(subject: &SubjectCurve, rate_per_s: f64, scale: Scale) -> Option<Curv
     let Some(point) = subject.curve.at(rate_per_s).filter(|point| point.kept_up()) else {
         let end = subject.curve.first_behind().filter(|end| end.offered_per_s <= rate_per_s);
         let missed = end.or(subject.curve.at(rate_per_s))?;
-        return Some(CurveCell::plain(if missed.is_beyond_harness() {
-            "queuebench's limit"
-        } else {
-            "falls behind"
-        }));
+        return Some(CurveCell::plain(
+            if missed.is_beyond_harness() { "queuebench's limit" } else { "falls behind" },
+            missed.offered_per_s,
+        ));
     };
     let p95 = point.p95_us()?;
     let [p50, p99] = [point.median(|step| step.p50_us), point.median(|step| step.p99_us)]
@@ -109,12 +110,15 @@ fn latency(subject: &SubjectCurve, rate_per_s: f64, scale: Scale) -> Option<Curv
         interval: scale.figure(&p95).interval,
         aside: Some(format!("p50 {p50} · p99 {p99}")),
         brief: Some(format!("({p50}, {p99})")),
+        rate_per_s,
     })
 }
 
 fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
-    subject.curve.points.first()?;
-    let Some(kept) = subject.curve.last_kept() else { return Some(CurveCell::plain("none")) };
+    let lowest = subject.curve.points.first()?;
+    let Some(kept) = subject.curve.last_kept() else {
+        return Some(CurveCell::plain("none", lowest.offered_per_s));
+    };
     let bound = if subject.curve.own_end().is_none() { "at least " } else { "" };
     let p95 = Scale::alone(Unit::Microseconds, kept.median(|step| step.p95_us));
     let below = match kept.check {
@@ -130,6 +134,7 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
         brief: Reach::on_curve(subject).p95().filter(|_| kept.check.is_some() && subject.holds.is_empty()),
         interval: Some(below),
         aside: megabytes_per_s(run, None, kept.offered_per_s),
+        rate_per_s: kept.offered_per_s,
     })
 }
 

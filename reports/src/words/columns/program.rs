@@ -40,6 +40,10 @@ impl ProgramColumn {
         format!("{} {}", self.title, self.detail)
     }
 
+    pub(crate) fn in_trial(&self, usage: Usage) -> Option<String> {
+        Some(Scale::alone(self.unit, (self.value)(usage)?))
+    }
+
     /// The median of the subject's trials; `None` unless it is a program.
     pub(crate) fn cell(&self, subject: &Subject) -> Option<String> {
         Some(Scale::alone(self.unit, subject.program_usage(self.value)?))

@@ -4,12 +4,13 @@ use queuebench_model::{Metric, Unit, Verdict};
 use queuebench_outputs::summary::SummaryTable;
 
 use crate::{
-    conclusion::{Concluded, Objective, ObjectiveResult, Reading, Subject, verdict_label},
+    conclusion::{Concluded, Mark, Objective, ObjectiveResult, Origin, Reading, Subject, verdict_label},
     text::{Scale, at_rate, or_dash, significant, span, with_unit},
     words::{
         columns::{LagColumn, ProgramColumn},
         hold,
         load::{FAILED, column_scale, range_cell},
+        marks::marked,
         summary_table::delivery,
     },
 };
@@ -69,6 +70,28 @@ impl Objective {
         phases
     }
 
+    /// For the first cells of a subject's row, the trials from which each comes. Those of costs are left out.
+    pub(crate) fn origins(
+        &self,
+        run: &Concluded,
+        subject: &Subject,
+        judgement: &ObjectiveResult,
+    ) -> Vec<Option<Origin>> {
+        let mut all = vec![None, None];
+        for worst in &judgement.worst {
+            all.push(worst.as_ref().map(|worst| Origin::Phase(worst.phase.clone())));
+            let of_hold = subject.hold.as_ref().map(|hold| Origin::Phase(hold.trend.phase.clone()));
+            all.extend(hold::held(run).map(|_| of_hold));
+        }
+        // The search for headroom has a fold of its own.
+        all.push(None);
+        if !LagColumn::all(run).is_empty() {
+            all.push(Some(Origin::Phase(self.phase.clone())));
+            all.extend(LagColumn::all(run).iter().map(|_| Some(Origin::WholeTrials)));
+        }
+        all
+    }
+
     fn row(&self, run: &Concluded, subject: &Subject, judgement: &ObjectiveResult) -> Vec<Cell> {
         let verdict = verdict_label(judgement.verdict);
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
@@ -89,7 +112,10 @@ impl Objective {
             });
             let is_lower_bound = subject.row(phase).is_lower_bound(metric);
             let bound = if is_lower_bound { "≥" } else { "" };
-            row.push(match worst.as_ref().and_then(|worst| Some((worst.judged.as_ref()?, &worst.phase))) {
+            let (text, below) = match worst
+                .as_ref()
+                .and_then(|worst| Some((worst.judged.as_ref()?, &worst.phase)))
+            {
                 Some((judged, phase)) => {
                     let words = Reading { place: None, ..judged.clone() }.words(Some(metric.unit()));
                     let figure =
@@ -101,13 +127,23 @@ impl Objective {
                     or_dash(range.or(figure.map(|figure| format!("{bound}{}", scale.labelled(&figure))))),
                     below.unwrap_or_default(),
                 ),
-            });
+            };
+            let is_missed = match run.mark(subject, phase, metric) {
+                Mark::None => false,
+                Mark::Missed => true,
+                // The cell has the figure of the trial that missed, if one did.
+                Mark::MissedElsewhere(_) => worst.as_ref().is_some_and(|worst| worst.judged.is_some()),
+            };
+            row.push((marked(text, is_missed), below));
             let rate = when_held(subject, metric)
                 .and(subject.hold.as_ref())
                 .map(|hold| at_rate(hold.offered_per_s).trim_start().to_owned());
-            row.extend(
-                hold::held(run).map(|_| (or_dash(when_held(subject, metric)), rate.unwrap_or_default())),
-            );
+            row.extend(hold::held(run).map(|_| {
+                (
+                    marked(or_dash(when_held(subject, metric)), run.hold_misses_limit(subject, metric)),
+                    rate.unwrap_or_default(),
+                )
+            }));
         }
         row.push(self.headroom_cell(subject, judgement));
         if !LagColumn::all(run).is_empty() {

@@ -6,11 +6,11 @@ use queuebench_model::Metric;
 use queuebench_outputs::summary::Line;
 
 use super::{
-    Named, own_lines,
+    Named, Pair, own_lines,
     table::{brief, figure_name, values},
 };
 use crate::{
-    conclusion::{Concluded, FindingKind, MainChange, Outcome, RunChanges, SubjectChanges},
+    conclusion::{Concluded, FindingKind, MainChange, Outcome, SubjectChanges},
     text::{and, distinct},
     words::answer::{lapses, none_lost, short_noun},
 };
@@ -24,26 +24,29 @@ const FIGURES_MAX: usize = 3;
 type Lead<'c> = (&'c SubjectChanges<'c>, &'c MainChange);
 
 /// The lines of the answer, and the findings below its table.
-pub(super) fn all(
-    baseline: &Named<'_>,
-    changes: &[(&Named<'_>, RunChanges<'_>)],
-) -> (Vec<Line>, Vec<String>) {
+pub(super) fn all(runs: &[Named<'_>], pairs: &[Pair<'_>]) -> (Vec<Line>, Vec<String>) {
     let mut bad_news = Vec::new();
     let mut others = Vec::new();
     let mut findings = Vec::new();
-    let closing = none_lost(baseline.run);
-    let is_shared = changes.iter().all(|(one, _)| none_lost(one.run) == closing);
-    let has_several = changes.len() > 1;
-    for (one, found) in changes {
-        let pair = Pair { baseline, later: one, changes: found };
-        let (mut worse, mut rest) = pair.lines();
+    let closing = none_lost(runs[0].run);
+    let is_shared = runs.iter().all(|one| none_lost(one.run) == closing);
+    let has_several = runs.len() > 2;
+    for one in &runs[1..] {
+        let (mut worse, mut rest, mut unmatched) = (Vec::new(), Vec::new(), Vec::new());
+        for pair in pairs.iter().filter(|pair| pair.later.letter == one.letter) {
+            let (own_worse, own_rest) = pair.lines();
+            worse.extend(own_worse);
+            rest.extend(own_rest);
+            unmatched.extend(pair.unmatched(has_several));
+            findings.extend(pair.changes.subjects.iter().filter_map(|subject| pair.also_worse(subject)));
+        }
         let (_, mut gates) = own_lines(one.run);
         if let Some((last, closing)) = rest.last_mut().or(worse.last_mut()).zip(none_lost(one.run)) {
             // Beside a run that lost messages, the sentence must say which run it is about.
             let run = if is_shared { String::new() } else { format!(" in {}", one.label) };
             last.rest = format!("{} {}{run}.", last.rest, closing.trim_end_matches('.'));
         }
-        rest.extend(pair.unmatched());
+        rest.append(&mut unmatched);
         if has_several {
             for line in worse.iter_mut().chain(&mut rest) {
                 line.question = format!("In {}", one.label);
@@ -56,9 +59,8 @@ pub(super) fn all(
         bad_news.extend([what_went_wrong(one, true), worse, failed].concat());
         others.extend([rest, undecided].concat());
         others.extend(objective(one.run, false).map(|sentence| about(one, sentence.into(), false)));
-        findings.extend(found.subjects.iter().filter_map(|subject| pair.also_worse(subject)));
     }
-    ([bad_news, what_went_wrong(baseline, false), others].concat(), findings)
+    ([bad_news, what_went_wrong(&runs[0], false), others].concat(), findings)
 }
 
 fn about(one: &Named<'_>, line: Line, is_failure: bool) -> Line {
@@ -96,16 +98,9 @@ fn objective(run: &Concluded, is_missed: bool) -> Option<String> {
     (has_miss == is_missed).then_some(headline)
 }
 
-/// A later run against the baseline.
-struct Pair<'c> {
-    baseline: &'c Named<'c>,
-    later: &'c Named<'c>,
-    changes: &'c RunChanges<'c>,
-}
-
 impl<'c> Pair<'c> {
     /// The lines on what got worse, and the others.
-    fn lines(&self) -> (Vec<Line>, Vec<Line>) {
+    fn lines(&'c self) -> (Vec<Line>, Vec<Line>) {
         let mut by_outcome = BTreeMap::<Outcome, Vec<Lead<'c>>>::new();
         for subject in &self.changes.subjects {
             for figure in subject.leads() {
@@ -221,8 +216,8 @@ impl<'c> Pair<'c> {
         format!("{after}{after_load}{before}")
     }
 
-    /// The subjects and phases that are new, and the phases that are gone.
-    fn unmatched(&self) -> Option<Line> {
+    /// The subjects and phases that are new, and the phases that are gone. Among several runs, a third may have them too.
+    fn unmatched(&self, has_several: bool) -> Option<Line> {
         let [gone, new] = self
             .changes
             .unmatched_phases
@@ -234,10 +229,15 @@ impl<'c> Pair<'c> {
             self.changes.subjects.iter().filter(is_new).filter(|subject| !subject.figures.is_empty());
         let new: Vec<String> = subjects.map(|subject| subject.name.to_owned()).chain(new).collect();
         let mut sentences = Vec::new();
-        for (one, names) in [(self.later, new), (self.baseline, gone)] {
-            if !names.is_empty() {
-                sentences.push(format!("Only {} has {}.", one.label, and(&names)));
+        for (one, other, names) in [(self.later, self.baseline, new), (self.baseline, self.later, gone)] {
+            if names.is_empty() {
+                continue;
             }
+            sentences.push(if has_several {
+                format!("Unlike {}, {} has {}.", other.label, one.label, and(&names))
+            } else {
+                format!("Only {} has {}.", one.label, and(&names))
+            });
         }
         (!sentences.is_empty()).then(|| sentences.join(" ").into())
     }

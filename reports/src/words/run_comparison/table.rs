@@ -1,12 +1,12 @@
 //! The table of a comparison: a row for each subject and figure, with the baseline, the later run and the change.
 
-use queuebench_model::Direction;
+use queuebench_model::{Direction, Metric};
 use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
-use super::Named;
+use super::{Named, Pair};
 use crate::{
-    conclusion::{DeliveryState, MainChange, Outcome, RunChanges, SubjectChanges, Value},
+    conclusion::{DeliveryState, MainChange, Origin, Outcome, SubjectChanges, Value},
     run::Counted,
     text::{
         Scale, or_dash, range_of_times,
@@ -23,6 +23,8 @@ use crate::{
 pub(crate) struct ChangeTable {
     /// The names of the baseline and of the later run.
     runs: [String; 2],
+    #[serde(skip)]
+    pub(crate) letters: [&'static str; 2],
     pub(crate) rows: Vec<ChangeRow>,
 }
 
@@ -38,10 +40,17 @@ pub(crate) struct ChangeRow {
     change: Option<State>,
     /// The interval of the ratio.
     detail: String,
+    /// For each run, the subject's name there and the trials from which its figure comes.
+    #[serde(skip)]
+    pub(crate) origins: [Option<(String, Origin)>; 2],
+    /// The metric in the unit of its figures. `None` in the row of a delivery.
+    #[serde(skip)]
+    pub(crate) metric: Option<(Metric, Scale)>,
 }
 
 impl ChangeTable {
-    pub(super) fn from_changes(runs: [&Named<'_>; 2], changes: &RunChanges<'_>) -> Self {
+    pub(super) fn from_pair(Pair { baseline, later, changes }: &Pair<'_>) -> Self {
+        let runs = [*baseline, *later];
         let mut rows = Vec::new();
         for subject in &changes.subjects {
             let first = rows.len();
@@ -51,7 +60,7 @@ impl ChangeTable {
                 row.is_first = true;
             }
         }
-        Self { runs: runs.map(|one| one.heading.clone()), rows }
+        Self { runs: runs.map(|one| one.heading.clone()), letters: runs.map(|one| one.letter), rows }
     }
 
     /// For Markdown and terminals.
@@ -87,6 +96,8 @@ fn delivery_row(runs: [&Named<'_>; 2], subject: &SubjectChanges<'_>) -> Option<C
             .map(|side| (or_dash(side.map(|(run, side)| delivery(run, side).to_string())), String::new())),
         change: None,
         detail: String::new(),
+        origins: [None, None],
+        metric: None,
     })
 }
 
@@ -114,6 +125,8 @@ fn row(subject: &SubjectChanges<'_>, figure: &MainChange, counted: Counted) -> C
         values: [(before, below_before), (after, below_after)],
         change: Some(change),
         detail,
+        origins: [0, 1].map(|at| Some((subject.sides[at]?.name.clone(), figure.origins[at].clone()?))),
+        metric: Some((figure.metric, scale)),
     }
 }
 

@@ -3,6 +3,10 @@
 use queuebench_outputs::summary::{Note, Summary, SummaryTable, Weight};
 
 use crate::{
+    conclusion::Mark,
+    words::marks::{self, marked},
+};
+use crate::{
     conclusion::{
         Caveat, DeliveryState, Subject,
         sweep::{Measure, Point, Sweep},
@@ -25,7 +29,7 @@ impl Sweep {
         let of_measure =
             |measure: &Measure| (Some(capitalized(&self.title(measure))), self.table(measure, &self.points));
         let verdicts = self.verdict_tables().map(|(title, table)| (Some(title), table));
-        let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Routine };
+        let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Usual };
         let (caveats, mut notes) = caveats::split(self.caveats(&lines));
         notes.extend(self.notes().into_iter().map(note));
         Summary {
@@ -108,16 +112,19 @@ impl Sweep {
         let scale =
             Scale::for_values(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
         self.by_point(points, &|point, name| {
-            if point
-                .run
-                .subject(name)
-                .is_some_and(|subject| subject.has_failed(&measure.phase, measure.metric))
-            {
-                return (crate::words::load::FAILED.to_owned(), String::new());
+            let Measure { phase, metric, .. } = measure;
+            let Some(subject) = point.run.subject(name) else { return (or_dash(None), String::new()) };
+            let is_missed = point.run.mark(subject, phase, *metric) == Mark::Missed;
+            if subject.has_failed(phase, *metric) {
+                return (marked(crate::words::load::FAILED.to_owned(), is_missed), String::new());
             }
             let figure = point.figure(name, measure);
-            let interval = figure.and_then(|figure| scale.figure(&figure).interval);
-            (or_dash(figure.map(|figure| scale.labelled(&figure))), interval.unwrap_or_default())
+            let text = marked(or_dash(figure.map(|figure| scale.labelled(&figure))), is_missed);
+            // A terminal leaves out the smaller texts of this table.
+            match marks::note(&point.run, subject, phase, *metric) {
+                Some(note) => (format!("{text} ({note})"), String::new()),
+                None => (text, figure.and_then(|figure| scale.figure(&figure).interval).unwrap_or_default()),
+            }
         })
     }
 

@@ -133,8 +133,7 @@ impl Findings {
         }
         if !readers.is_empty() {
             self.hazards.push(format!(
-                "the load would reach the readers of {what}: {}. They get queuebench's stamp in each message, and the run measures only \
-                 its own consumers. `queuebench load` sends their messages as they are, and measures them",
+                "the load would reach the readers of {what}: {}. queuebench adds its tracking data to each message, and would not measure those readers. To measure them with unchanged messages, use `queuebench load`",
                 readers.join(", ")
             ));
         }

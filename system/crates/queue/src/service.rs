@@ -116,7 +116,7 @@ pub struct Observed<'a> {
 /// A difference between what we saw and what the broker counts. It allows no pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// Follows "billing is not verified: ", like `its broker removed messages before it got them`.
+    /// Follows "billing is not verified: ", like `the broker removed messages before the service got them`.
     pub cause: String,
     /// Whether a result may be missing through no fault of the service. Then the gap allows no blame either.
     pub explains_missing: bool,
@@ -132,7 +132,8 @@ impl Gap {
     }
 
     pub fn removed() -> Self {
-        let cause = "its broker removed messages before it got them, as a limit on length or age does";
+        let cause =
+            "the broker removed messages before the service got them, as a limit on length or age does";
         Self { cause: cause.to_owned(), explains_missing: true }
     }
 }

@@ -122,8 +122,9 @@ impl Settings {
         for key in Vec::from_iter(self.taken.keys().cloned()) {
             let Some(other) = dialect.group(&key).and_then(|group| missing.get(group)) else { continue };
             if self.named.contains(&key) {
-                let reason =
-                    format!("belongs with the file's {other:?}, which is left out; set that here too");
+                let reason = format!(
+                    "depends on {other:?}, which queuebench does not take from the file; set that here too"
+                );
                 return Err(SetupError::Setting { key, reason });
             }
             self.taken.remove(&key);

@@ -235,7 +235,9 @@ impl Queue for Program {
         let (waiting, held) = match answer {
             // A worker can finish its job without the queue, so nothing is certain yet.
             Err(DepthError::Gone { .. }) if in_work > 0 => {
-                return Err(failed("it no longer exists, and workers have not ended all their jobs").into());
+                return Err(
+                    failed("the queue no longer exists, and workers have not ended all their jobs").into()
+                );
             }
             // Some brokers cannot count their messages. Once every job is done, no count could show a loss. A queue that
             // has counted before is in trouble instead.

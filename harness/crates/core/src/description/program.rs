@@ -80,7 +80,7 @@ pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<
     }
     if !work.is_zero() && profile.phases.iter().any(|phase| phase.model == Model::Closed) {
         return Some(
-            "a closed phase leaves more work than a program's workers can finish; give a rate, or no work",
+            "a closed phase sends more jobs than a program's workers can finish; give the phase a rate, or leave out `work`",
         );
     }
 

@@ -275,13 +275,16 @@ impl ServiceConfig {
             return refuse("dead_letters", "must be a name, or `none`");
         }
         if service::matches(pattern, &self.to) {
-            return refuse("dead_letters", "covers where the messages go, so each would count as failed");
+            return refuse(
+                "dead_letters",
+                "also matches where the messages are sent, so each would count as failed",
+            );
         }
         let covers_results = self.results.as_ref().is_some_and(|results| service::matches(pattern, results));
         if covers_results || self.stages().any(|stage| service::matches(pattern, &stage.name)) {
             return refuse(
                 "dead_letters",
-                "covers the results or a stage, so each message there would count as failed",
+                "also matches the results or a stage, so each message there would count as failed",
             );
         }
         Ok(())
@@ -313,13 +316,16 @@ impl ServiceConfig {
     fn check_results(&self, messages: Option<&MessageOutline>) -> Result<(), KeyProblem> {
         if self.reads_own_messages(messages) {
             let key = if self.results_key.is_some() { "results_key" } else { "results" };
-            return refuse(key, "covers where the messages go, so each would pass for its own result");
+            return refuse(
+                key,
+                "also matches where the messages are sent, so each would pass for its own result",
+            );
         }
         let reads_results = self.results.is_some();
         if reads_results != self.id_place.is_some() {
             return refuse(
                 "match",
-                "is for results, which need it: it says where each has the {{id}}, like `body.order_id`",
+                "must be given with results, and only with them: it says where each has the {{id}}, like `body.order_id`",
             );
         }
         if reads_results && messages.is_some_and(|messages| !messages.has_ids()) {

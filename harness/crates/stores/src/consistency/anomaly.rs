@@ -159,7 +159,11 @@ impl<'h> Anomaly<'h> {
             Self::Cycle(forth, back) => {
                 let has_swaps =
                     value_of(forth[0]) != value_of(back[1]) || value_of(forth[1]) != value_of(back[0]);
-                let links = if has_swaps { ", and the swaps between these values leave no gap" } else { "" };
+                let links = if has_swaps {
+                    ", and these values form an unbroken chain of compare-and-swaps, so that no other write fits between them"
+                } else {
+                    ""
+                };
                 format!(
                     "{}, so {} replaced {}, yet {}{links}",
                     after(*forth),

@@ -192,7 +192,7 @@ impl Parts {
                     let writes = self.bounds.remembered_min;
                     self.note(
                         Verdict::Undecided,
-                        format!("key {}: the {read} is of none of the last {writes} writes", read.key),
+                        format!("key {}: the {read} matches none of the last {writes} writes", read.key),
                     );
                 }
             }

@@ -44,7 +44,7 @@ impl<A: Access> Store<A> {
             (Record { argument: Some(id), ..blank(Kind::Cas, 0, 0) }, request)
         })
         .await
-        .map_err(|reason| format!("not every key took a swap at the end: {reason}"))
+        .map_err(|reason| format!("the final compare-and-swap did not succeed on every key: {reason}"))
     }
 
     /// Reads each of these keys, linearizably.

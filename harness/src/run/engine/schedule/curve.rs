@@ -286,7 +286,10 @@ impl Climbs {
         } else if steps.is_empty() {
             climber.count_failure(subject, "its trials measured nothing".to_owned());
         } else if climber.climbs >= CLIMBS_MAX {
-            climber.end_curve(subject, format!("its end moved for {CLIMBS_MAX} trials"));
+            climber.end_curve(
+                subject,
+                format!("the highest rate that it kept up with still changed after {CLIMBS_MAX} trials"),
+            );
         }
 
         if climber.is_checking

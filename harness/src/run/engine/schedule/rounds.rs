@@ -170,7 +170,7 @@ impl Rounds {
             return None;
         }
         self.steps
-            .push_back(Step::Say(format!("repeating a trial that is set aside by {}", limits.join("; "))));
+            .push_back(Step::Say(format!("repeating a trial that does not count for {}", limits.join("; "))));
         Some(chosen)
     }
 
@@ -313,7 +313,7 @@ fn wanted_round(
     for (state, comparisons) in [
         ("still inconclusive", undecided(so_far, table)),
         ("still inconclusive", far_apart(so_far, table)),
-        ("not yet within a factor of 2", imprecise(so_far, table)),
+        ("still uncertain by more than a factor of 2", imprecise(so_far, table)),
     ] {
         benchmarks.extend(comparisons.iter().flat_map(|comparison| comparison.subjects));
         if reason.is_none() && !comparisons.is_empty() {

@@ -50,8 +50,7 @@ impl Target {
         for (key, value) in setup.settings_that_need_consent(self.server) {
             if own.settings.get(key) != Some(value) || secrets::masked(value) != *value {
                 return Err(format!(
-                    "server_settings: {key:?} could run a command; a step can only keep such a value of the system, \
-                     and none with a password"
+                    "server_settings: {key:?} could run a command, so a step of an upgrade cannot set it. It may only repeat the system's value, if that has no password"
                 ));
             }
         }

@@ -105,7 +105,7 @@ impl Servers {
             texts.extend(target.cautions(&first, &path));
             if let Some(files) = first.not_forced() {
                 texts.push(format!(
-                    "Before a change of release, {} cannot be made to write {files}. Only a longer load tries that.",
+                    "queuebench cannot force {} to write {files} before the change of version. To try the upgrade with those, run a longer load.",
                     target.server
                 ));
             }

@@ -88,7 +88,10 @@ impl fmt::Display for Bottleneck {
             }
             Self::Machine { harness_share } => {
                 let percent = harness_share * 100.0;
-                return write!(f, "the machine was full, and queuebench took {percent:.0} % of it");
+                return write!(
+                    f,
+                    "the machine's cores were full, and queuebench took {percent:.0} % of them"
+                );
             }
             Self::Bound { messages, round_trip_ms, .. } => {
                 let decimals = usize::from(*round_trip_ms < 10.0);

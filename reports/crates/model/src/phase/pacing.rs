@@ -49,7 +49,11 @@ impl fmt::Display for PacingFacts {
         match self.slack_us {
             0 => write!(f, "{wait}, with a wake-up for each message"),
             slack_us => {
-                write!(f, "{wait}, with a slack of {slack_us} µs above {:.0}/s", self.waits_above_per_s())
+                write!(
+                    f,
+                    "{wait}, with sends up to {slack_us} µs late at rates above {:.0}/s",
+                    self.waits_above_per_s()
+                )
             }
         }
     }

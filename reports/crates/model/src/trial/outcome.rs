@@ -120,7 +120,7 @@ impl Trial {
             Some(format!("{} messages had not arrived when the trial ended", count(lost)))
         } else if lost == 0 && hides_cut && self.witness.is_none() {
             Some(
-                "consumers had the messages before the power cut, so this load cannot show what the disk kept"
+                "consumers had the messages before the power cut, so this load cannot show what the disk kept; that needs messages that still wait at the cut"
                     .to_owned(),
             )
         } else {

@@ -67,6 +67,6 @@ impl Upgrade {
     pub fn failure(&self) -> Option<String> {
         let refusal = self.refusal.as_ref()?;
         let member = &self.steps.last()?.member;
-        Some(format!("{member} did not serve as {} after {}: {}", self.to, self.from, refusal.how))
+        Some(format!("{member} was not serving on {} after {}: {}", self.to, self.from, refusal.how))
     }
 }

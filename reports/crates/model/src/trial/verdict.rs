@@ -229,7 +229,7 @@ fn whereabouts(program: &ProgramFigures, open: u64) -> Option<String> {
         (
             unseen,
             format!(
-                "{unseen} of the jobs had not come, and the program cannot count the jobs that its workers have"
+                "{unseen} of the jobs had not arrived, and your program cannot count the jobs that its workers have"
             ),
         ),
     ];

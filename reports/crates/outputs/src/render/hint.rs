@@ -6,7 +6,7 @@ use super::sheet::{bold_width, text_width};
 use crate::xml::escape;
 
 /// Larger than the point, so that a finger finds it.
-const TARGET_RADIUS: f64 = 9.0;
+pub(super) const TARGET_RADIUS: f64 = 9.0;
 const LINE_HEIGHT: f64 = 16.0;
 const PADDING: f64 = 7.0;
 

@@ -5,6 +5,7 @@ use plotters::style::text_anchor::HPos;
 use super::{
     curves,
     dots::shortened,
+    hint::TARGET_RADIUS,
     sheet::{Caption, Margin, Sheet, Size, chart, text_width},
 };
 use crate::{
@@ -78,7 +79,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
             &plot.rate_title,
         );
         if let Some(limit) = plot.limit_us {
-            sheet.limit(limit, &format!("objective {}", latency_tick(limit)));
+            sheet.limit(limit, &format!("limit {}", latency_tick(limit)));
         }
         for line in &plot.lines {
             band(sheet, line);
@@ -86,6 +87,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
         for line in &plot.lines {
             draw_line(sheet, line);
         }
+        hints(sheet, &Vec::from_iter(points()));
         curves::labels_at_points(sheet, &named, width);
         for LegendEntry { shape, ink, label, place: (x, y) } in &legend {
             draw_shape(sheet, (x + 5.0, y - 4.0), *shape, *ink);
@@ -172,7 +174,22 @@ fn draw_line(sheet: &Sheet<'_>, line: &LoadLine) {
     }
     for point in &line.points {
         draw_shape(sheet, pixel(point), point.shape(), line.ink);
-        sheet.hint(pixel(point), &point.hint);
+    }
+}
+
+/// The pointer reaches only the upper one of two points that lie on one another, so its hint has the other too.
+fn hints(sheet: &Sheet<'_>, points: &[&LoadPoint]) {
+    let pixel = |point: &LoadPoint| (sheet.x_of(point.rate_per_s), sheet.y_of(point.latency_us.median));
+    for (index, point) in points.iter().enumerate() {
+        let (x, y) = pixel(point);
+        let mut lines = point.hint.clone();
+        for (other_index, other) in points.iter().enumerate() {
+            let (other_x, other_y) = pixel(other);
+            if other_index != index && (x - other_x).hypot(y - other_y) <= TARGET_RADIUS {
+                lines.push(format!("also {}", other.hint[..other.hint.len().min(2)].join(": ")));
+            }
+        }
+        sheet.hint((x, y), &lines);
     }
 }
 

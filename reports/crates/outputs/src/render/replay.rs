@@ -27,7 +27,12 @@ const AXIS_HEIGHT: f64 = 24.0;
 const NAME_WIDTH_MIN: f64 = 40.0;
 const BACKLOG_OPACITY: f64 = 0.13;
 
-pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> String {
+pub(super) fn draw(
+    caption: &Caption<'_>,
+    plot: &ReplayPlot,
+    limit: Option<&(f64, String)>,
+    width: Width,
+) -> String {
     let end = |name: &str, line: &Line| {
         Some(Curve::new(name.to_owned(), line.ink, vec![*line.pieces.last()?.last()?]))
     };
@@ -46,7 +51,9 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
     let offered = Vec::from_iter(end("offered", &plot.offered));
     let right = curves::margin(&names, width).right.max(curves::margin(&offered, width).right);
     let margin = Margin { left: widest_tick + 8.0, right, top, bottom };
-    let latency_axis = Axis::decades(plot.lines.iter().flat_map(|line| line.latency_us.values()));
+    let latency_axis = Axis::decades(
+        plot.lines.iter().flat_map(|line| line.latency_us.values()).chain(limit.map(|(value, _)| *value)),
+    );
 
     chart(caption, size, margin, (Axis::linear(0.0, plot.end_s), latency_axis.clone()), |sheet| {
         let rates = sheet.panel(top + TITLE_HEIGHT, top + TITLE_HEIGHT + RATE_HEIGHT, plot.rate_axis.clone());
@@ -56,6 +63,9 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         time_axis(sheet, if is_wide { 12 } else { 4 });
         rates.y_axis(&rates.y.ticks(3), tick);
         latencies.y_axis(&latencies.y.ticks(5), latency_tick);
+        if let Some((value, label)) = limit {
+            latencies.limit(*value, label);
+        }
         for line in &plot.lines {
             for corners in line.backlog.iter().flat_map(|backlog| &backlog.areas) {
                 rates.area(corners.clone(), line.rate_per_s.ink, BACKLOG_OPACITY);

@@ -155,7 +155,9 @@ impl Sheet<'_> {
     pub(super) fn limit(&self, value: f64, label: &str) {
         let y = self.y_of(value);
         self.segment((self.left, y), (self.right, y), Ink::Neutral, 1.5);
-        self.text((self.left + 6.0, y - 6.0), HPos::Left, Ink::Text, false, label);
+        // At the top, the label would meet what stands above the chart.
+        let baseline = if y - self.top < 16.0 { y + 14.0 } else { y - 6.0 };
+        self.text((self.left + 6.0, baseline), HPos::Left, Ink::Text, false, label);
     }
 
     /// A line over time, with its gaps.

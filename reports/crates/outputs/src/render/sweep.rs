@@ -45,7 +45,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &SweepPlot, width: Width) -> Str
         x_axis(sheet, plot);
         sheet.y_axis(&sheet.y.ticks(6), plot.tick);
         if let Some(limit) = plot.limit {
-            sheet.limit(limit, "objective");
+            sheet.limit(limit, &format!("limit {}", (plot.tick)(limit)));
         }
         for (line, &Curve { ink, .. }) in marks.iter().zip(&curves) {
             // A point without a figure leaves a gap.

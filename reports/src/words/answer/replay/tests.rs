@@ -272,7 +272,7 @@ fn the_first_screen_has_the_timeline_and_the_p95_of_each_phase() {
     for wanted in [
         "chart-replay-wide",
         ">sale</text>",
-        "p95, by when a message was due",
+        "p95, at the time when a message was due",
         "<b>p95, usual</b>ms at 500/s",
         "<b>p95, sale</b>ms at 2,500/s",
         "<b>p95, after</b>",
@@ -387,9 +387,13 @@ fn a_baseline_whose_load_waited_at_other_places_is_another_load() {
     }
     let old = without_timelines(on_one_clock.clone());
     for (run, baseline, wanted) in [
-        (&on_one_clock, &waiting, "its load waited before sale (`drain_first`), and this one does not"),
+        (
+            &on_one_clock,
+            &waiting,
+            "it drained its backlog before sale (`drain_first`), and this run does not",
+        ),
         (&waiting, &on_one_clock, "its load did not wait before sale (`drain_first`), and this one does"),
-        (&on_one_clock, &old, "its load waited before sale, as every load did up to 0.1.5"),
+        (&on_one_clock, &old, "it drained its backlog before sale, as queuebench always did up to 0.1.5"),
     ] {
         let found = differences(run, baseline).concat();
         assert!(found.starts_with(wanted), "{found}");

@@ -303,7 +303,7 @@ impl Drop for Handle {
         // Dropping a producer joins its thread, which must not block an async caller. If no thread can be spawned, the
         // registry keeps the producer until the queue is closed.
         if let Err(error) = blocking::spawn("drain", Box::new(drain)) {
-            tracing::warn!(%error, "a producer is kept until its queue is closed");
+            tracing::warn!(%error, "a producer cannot be closed now, so it stays open until its queue is closed");
         }
     }
 }

@@ -22,7 +22,8 @@ pub(super) const SINCE: (u32, u32) = (2, 12);
 
 /// Refuses the settings that do not go with schedules.
 pub(super) fn refuse_conflicts(config: &NatsConfig) -> Result<(), QueueError> {
-    let full = "a stream with delayed messages drops the oldest when it is full; remove the limit";
+    let full =
+        "cannot go with delayed messages, since a full stream would drop its oldest ones; remove the limit";
     let shared = "delayed messages need a stream of their own; remove it";
     let conflicts = [
         (config.max_messages.is_some(), "max_messages", full),

@@ -54,7 +54,7 @@ impl Broker for Nats {
                     && given_up::subscribe(&mut link, stream, name).await?.is_none()
                 {
                     findings.cautions.push(format!(
-                        "a message that it gives up on may count as passed, since queuebench may not subscribe to \
+                        "a message that the consumer gives up on may count as processed, since queuebench lacks the right to subscribe to \
                          `$JS.EVENT.ADVISORY.CONSUMER.*.{stream}.{name}`"
                     ));
                 }

@@ -94,7 +94,9 @@ pub(super) async fn durability(
     findings.fact("replicas", format!("{standbys} standbys, synchronous_standby_names = '{names}'"));
     findings.proof = Proof { flushing, replication, asked: Some(config.durability) };
     let lacks = match config.durability {
-        _ if is_unlogged => "the table is unlogged, so a crash empties it; want volatile".to_owned(),
+        _ if is_unlogged => {
+            "the table is unlogged, so a crash empties it; want the durability volatile".to_owned()
+        }
         Durability::NodeLoss => "node-loss needs `synchronous_standby_names` on the server".to_owned(),
         _ => format!("power-loss needs `fsync = on`; the server has `fsync = {fsync}`"),
     };

@@ -136,8 +136,7 @@ async fn examine(config: &RabbitmqConfig) -> Result<Findings, QueueError> {
         // With other readers, the load is a hazard anyway.
         if readers.iter().all(|reader| reader.starts_with(&format!("{}.{RUN_PREFIX}", config.exchange))) {
             findings.hazards.push(format!(
-                "the exchange `{}` was there before the run, whose queue would take the messages of others that go to an \
-                 alternate exchange or back to their publisher: name a new one, or none",
+                "the exchange `{}` was there before the run. The run's queue would capture others' unroutable messages, which now go to an alternate exchange or back to their publisher: name a new exchange, or none",
                 config.exchange
             ));
         }

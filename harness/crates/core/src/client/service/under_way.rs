@@ -214,7 +214,7 @@ impl UnderWay {
         Duration::from_nanos(now.saturating_sub(self.last_change.load(Relaxed)))
     }
 
-    /// What the trial still waits for. A result is missing once the group has passed all messages, no further
+    /// What the trial still waits for. A result is missing once the group has consumed all messages, no further
     /// stage has any, and nothing has happened for `timeout`.
     pub(crate) fn may_still_come(&self, now: Nanos, timeout: Duration) -> u64 {
         let is_quiet = self.quiet_time(now) >= timeout;

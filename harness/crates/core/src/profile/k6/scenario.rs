@@ -206,8 +206,7 @@ impl<'a> Scenario<'a> {
 
     /// Tells the user, in a remark about `key`, that the imported users do not sleep between their requests.
     fn remark_users(&self, key: &str) {
-        let message = "counts users who send again as soon as they have an answer: a `sleep` of the script is not in \
-                       its options, and [[user]] of a profile has it";
+        let message = "counts users who send again as soon as they have an answer: a `sleep` of the script is not in its options. For think time, use [[user]] in a profile";
         self.table.remark(key, message);
     }
 

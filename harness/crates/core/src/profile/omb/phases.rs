@@ -111,12 +111,12 @@ fn build(table: &Mapping<'_>, rate: u32, gib: u32, groups: u16) -> Result<Span, 
     let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups);
     let length = Span(Duration::from_secs(messages.div_ceil(u64::from(rate))));
     let message = format!(
-        "is the backlog after {length} without consumers; a memory queue needs `capacity = {messages}` \
+        "is built by sending for {length} without consumers; a memory queue needs `capacity = {messages}` \
          under [subjects.memory] to have room for it"
     );
     table.remark("consumerBacklogSizeGB", &message);
     if table.share("backlogDrainRatio")?.is_some_and(|ratio| ratio < 1.0) {
-        let message = "must be 1, since a backlog is drained when only the live load is outstanding";
+        let message = "must be 1: queuebench drains the whole backlog, until only newly sent messages remain";
         return Err(table.about("backlogDrainRatio", message));
     }
     if table.text("drainProducerRate")?.is_some_and(|rate| rate != "-1") {

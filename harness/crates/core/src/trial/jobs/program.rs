@@ -132,7 +132,7 @@ impl Supervisor<'_> {
                 Some(Err(what)) => return Err(process.blame(what).await),
                 // `None` means that the trial is over while the process still runs.
                 None if self.are_all_mute() => {
-                    return Err(process.blame("reported no job, nor did any other").await);
+                    return Err(process.blame("reported no job as started, nor did any other worker").await);
                 }
                 None => {
                     // The last sample of CPU and memory must be taken while the process is alive.

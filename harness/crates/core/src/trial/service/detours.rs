@@ -70,7 +70,7 @@ pub(super) async fn read_stage(
     records.borrow_mut().seen.figures.stages[index] = figures;
     if is_any_late && config.results.is_none() {
         let cause = format!(
-            "messages reached `{name}` well after its group had passed them, so that does not show when they are done; \
+            "messages reached `{name}` long after the service's group had consumed them, so the group's progress does not show when they are done; \
              give --results, or name the stages in between"
         );
         records.borrow_mut().seen.gaps.push(Gap { cause, explains_missing: false });

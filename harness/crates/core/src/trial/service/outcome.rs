@@ -88,7 +88,7 @@ impl Seen {
             )
         } else {
             format!(
-                "`{name}` got {letters} without an id of the run, which may be its own all the same; put {{{{id}}}} where the service keeps it"
+                "`{name}` got {letters} without an id of the run, but they may still come from it; put {{{{id}}}} in a field that the service keeps in its dead letters"
             )
         };
         Some(Gap { cause, explains_missing: false })

@@ -234,7 +234,7 @@ impl<'a> Reader<'a> {
         {
             let cause = format!(
                 "the results of {unreadable} messages have no JSON, so their fields cannot be checked; name a header, or \
-                 use `--match body` and `--expect body=TEXT`. One has these places: {}",
+                 use `--match body` and `--expect body=TEXT`. One result has these fields: {}",
                 places(&result).join(", ")
             );
             seen.gaps.push(Gap { cause, explains_missing: true });
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
             None if let Some(gap) = gap => format!("The service need not be at fault: {}", gap.cause),
             None => format!(
                 "The service must copy the {{{{id}}}} or {{{{uuid}}}} into its result. If it needs more than {} for the \
-                 first, raise `--timeout`. The last one has none, and has these places: {}",
+                 first, raise `--timeout`. The last result has no id of this run. Its fields are: {}",
                 self.config.timeout,
                 places(result).join(", ")
             ),

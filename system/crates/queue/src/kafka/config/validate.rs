@@ -149,12 +149,15 @@ impl KafkaConfig {
         }
         if self.connections.is_some_and(|connections| connections.get() > 1) {
             if self.client == ClientKind::Stock {
-                return Err(invalid("connections", "the stock client has one; want `client = \"tuned\"`"));
+                return Err(invalid(
+                    "connections",
+                    "the stock client has one connection; for more, set `client = \"tuned\"`",
+                ));
             }
             if self.transactions.is_some() {
                 return Err(invalid(
                     "connections",
-                    "a transaction takes one connection; want no `transactions`",
+                    "transactions work with one connection only; use one, or leave out `transactions`",
                 ));
             }
         }

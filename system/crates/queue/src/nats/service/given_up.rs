@@ -102,8 +102,7 @@ impl Advisory {
         if self.kind.ends_with("max_deliver") {
             used_up()
         } else if REMOVED.contains(&self.reason.as_str()) {
-            let cause =
-                "its broker removed messages before it acknowledged them, as a limit on length or age does";
+            let cause = "the broker removed messages before the service acknowledged them, as a limit on length or age does";
             Gap { cause: cause.to_owned(), explains_missing: true }
         } else {
             Gap { cause: "it gave up on messages with `+TERM`".to_owned(), explains_missing: false }

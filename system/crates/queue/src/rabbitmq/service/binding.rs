@@ -66,7 +66,7 @@ pub(super) fn diversion(name: &str, exchange: &Exchange, key: &str) -> Option<St
         None => "an alternate exchange".to_owned(),
     };
     Some(format!(
-        "the run would bind `{key}` to the exchange `{name}`, and {doubt}. Others would lose those that now go to {alternate} \
+        "the run would bind `{key}` to the exchange `{name}`, and {doubt}. Its queue would take others' unrouted messages, which now go to {alternate} \
          or back to their publisher"
     ))
 }

@@ -167,7 +167,7 @@ impl Looks {
         }
         if self.longest_silence >= OUTAGE {
             return Some(format!(
-                "that queue did not answer for {:.0} s, and RabbitMQ drops the dead letters of one that is away: give \
+                "that queue did not answer for {:.0} s, and RabbitMQ drops dead letters for a queue that is unavailable: give \
                  --dead-letters its exchange",
                 self.longest_silence.as_secs_f64()
             ));

@@ -218,7 +218,7 @@ impl Tail {
         }
         Some(match key {
             _ if self.from.role == Role::DeadLetters => {
-                "queuebench could not read the type of that exchange, and a direct one delivers nothing here: name its queue".to_owned()
+                "queuebench could not read the type of that exchange. If it is a direct one, the run sees none of its messages: name the queue that is bound to it".to_owned()
             }
             Some(key) => {
                 format!("no result in `{name}` had a routing key that fits `{key}`: check --results-key")

@@ -48,7 +48,9 @@ impl Removals {
         let gap = if self.has_lost_unread(&now) {
             Some(Gap::removed())
         } else if self.has_lost_pending(&now, pending) {
-            Some(gap("its broker removed messages that it had not acknowledged, so it cannot get them again"))
+            Some(gap(
+                "the broker removed messages that the service had not acknowledged, so they cannot be delivered again",
+            ))
         } else {
             self.doubt(&now)
         };
@@ -117,7 +119,7 @@ impl Removals {
         let is_trimmed = counts.last_deleted == counts_before.last_deleted;
         let is_unread_gone = self.passed(before).is_none_or(|passed| stream.removed() > Some(passed));
         (is_trimmed && before.has_unread() && is_unread_gone).then(|| {
-            gap("its stream was trimmed of entries that it had not read a moment before: give --results")
+            gap("entries were trimmed from its stream that the service had not read at the last check: give --results")
         })
     }
 }

@@ -222,8 +222,7 @@ impl OtherTopics {
             Rest::MessageAt(offset) => partition.message = Some(offset),
             Rest::Forbidden if partition.may_end_in_markers() => {
                 let cause = format!(
-                    "its group stays just short of the end of `{}`, and queuebench lacks the right to read whether only markers of \
-                     transactions are left",
+                    "its group stays just short of the end of `{}`, where only markers of transactions may be left, and queuebench lacks the right to read the topic and check that",
                     name.0
                 );
                 self.gaps.entry(name.0.clone()).or_insert(Gap { cause, explains_missing: false });

@@ -1,0 +1,88 @@
+//! How to repeat a run from its folder.
+//!
+//! The run has written its command into the comments at the top of the folder's `profile.toml`, with what the reader must
+//! bring. Only the gates may have changed since, by `report --gate` and `--forget-gate`.
+
+use serde::Serialize;
+
+use crate::conclusion::{Concluded, gate::Gate};
+
+/// The comment that has the command is indented.
+const COMMAND: &str = "#     ";
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Again {
+    command: String,
+    /// The command that the user gave, if `command` is another one that runs in the folder.
+    started_with: Option<String>,
+    /// What the reader must bring, and what the command leaves out.
+    notes: Vec<String>,
+}
+
+impl Again {
+    /// `profile` is the text of the folder's profile. Without a command there, the run's own one stands.
+    pub(crate) fn from_profile(run: &Concluded, profile: Option<&str>) -> Self {
+        let comments = profile.unwrap_or_default().lines().take_while(|line| line.starts_with("# "));
+        let mut again = Self { command: run.command.clone(), started_with: None, notes: Vec::new() };
+        for line in comments {
+            if let Some(command) = line.strip_prefix(COMMAND) {
+                again.command = with_present_gates(run, command);
+                again.started_with = Some(run.command.clone());
+            } else if !line.ends_with(':') {
+                again.notes.push(line[2..].to_owned());
+            }
+        }
+        again
+    }
+}
+
+/// Returns the command with the gates that the record has now, as far as they need no baseline.
+fn with_present_gates(run: &Concluded, command: &str) -> String {
+    // A sweep's own record has no gates, and none can be added to it.
+    let Some(words) = shlex::split(command).filter(|_| !run.subjects.is_empty()) else {
+        return command.to_owned();
+    };
+    let of_profile = run.profile.as_written["gates"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let mut asked = Vec::from_iter(run.asked_gates());
+    asked.retain(|asked| asked.gate.parse::<Gate>().is_ok_and(|gate| !gate.needs_baseline()));
+    let is_strict = asked.iter().any(|asked| asked.strict);
+    asked.retain(|asked| !of_profile.iter().any(|gate| gate.as_str().map(str::trim) == Some(&asked.gate)));
+
+    let mut others = Vec::new();
+    let mut written = Vec::new();
+    let mut rest = words.iter().map(String::as_str);
+    while let Some(word) = rest.next() {
+        if word == "--gate" {
+            written.extend(rest.next().map(str::trim));
+        } else {
+            others.push(word);
+        }
+    }
+    let adds_strict = is_strict && !others.contains(&"--strict");
+    if !adds_strict && asked.iter().map(|asked| asked.gate.as_str()).eq(written) {
+        return command.to_owned();
+    }
+    others.extend(asked.iter().flat_map(|asked| ["--gate", &asked.gate]));
+    others.extend(adds_strict.then_some("--strict"));
+    shlex::try_join(others).unwrap_or_else(|_| command.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conclusion::gate::add_gate;
+
+    #[test]
+    fn the_command_is_that_of_the_folder_with_the_gates_of_the_record() {
+        let profile = "# In this folder, this command repeats the run:\n\
+                       #     queuebench run profile.toml --seed 1 --gate 'p50 < 1s'\n\
+                       # It also needs /data/order.json, which this folder does not contain.\nname = 'a'\n# Other.";
+        let (mut run, _) = crate::sample::run();
+        add_gate(&mut run, "p99 < 2s", None);
+        let run = Concluded::of_record(&run);
+        let again = Again::from_profile(&run, Some(profile));
+        assert_eq!(again.command, "queuebench run profile.toml --seed 1 --gate 'p99 < 2s'");
+        assert_eq!(again.notes, ["It also needs /data/order.json, which this folder does not contain."]);
+        assert_eq!(Again::from_profile(&run, None).command, run.command);
+    }
+}
