@@ -73,7 +73,7 @@ pub(crate) use statistics::{
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use table::{Lapse, PhaseMetric};
 pub(crate) use upgrade::UpgradeResult;
-pub(crate) use user_limits::Mark;
+pub(crate) use user_limits::{DrawnLimit, Mark};
 
 pub use comparisons::KEY_METRICS;
 pub use finding::{Finding, FindingKind};

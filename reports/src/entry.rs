@@ -37,9 +37,9 @@ pub fn since(baseline: &record::Run, new: &record::Run) -> Vec<SubjectChange> {
     changes_since(&concluded(baseline), &concluded(new))
 }
 
-/// Formats the rows for a terminal: one line per run, with a bar and any change.
+/// Formats the rows for a terminal: one line per run, with a bar and any change, and then what they show.
 pub fn history_to_text(rows: &[Row]) -> String {
-    listings::history(rows.iter().map(bars))
+    listings::history(rows.iter().map(bars)) + &crate::views::history_page::verdict(rows)
 }
 
 /// Fills summaries, comparisons, warnings and the delivery verdict of a record.

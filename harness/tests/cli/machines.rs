@@ -73,7 +73,7 @@ fn data_goes_to_a_disk_and_in_memory_it_survives_no_power_loss() {
         let record = record(dir.path());
         assert_eq!(record["subjects"][0]["durability"], class);
         assert_eq!(record["environment"]["data_filesystem"] == "tmpfs", !more.is_empty());
-        assert_eq!(summary(&run).contains("data in memory"), !more.is_empty(), "{}", summary(&run));
+        assert_eq!(summary(&run).contains("Data in memory"), !more.is_empty(), "{}", summary(&run));
         assert!(page(dir.path()).contains("Flush of 4 KiB"));
     }
 }

@@ -7,7 +7,7 @@
 use queuebench_model::{Interval, KeptUp, Metric, Model, Unit};
 
 use super::{
-    Concluded, DeliveryState, Origin, Subject,
+    Concluded, DeliveryState, Mark, Origin, Subject,
     gate::{differences_between, of_other_baseline},
     run_comparison::compare_across,
     statistics::is_decided,
@@ -54,7 +54,9 @@ pub(crate) struct MainChange {
     pub(crate) origins: [Option<Origin>; 2],
     /// Whether the run's own answer ranks by this figure.
     is_ranked: bool,
-    /// Whether the user has set a limit on it in either run.
+    /// How each run's figure did against the limits of that run.
+    pub(crate) marks: [Mark; 2],
+    /// Whether the user has set a limit on it for this subject in either run.
     has_limit: bool,
 }
 
@@ -343,7 +345,8 @@ impl MainChange {
             ci95: comparison.and_then(|found| found.ci95),
             outcome,
             origins: values.map(|value| value.map(|_| Origin::Phase(phase.to_owned()))),
-            has_limit: limited_speeds(runs).contains(&(metric, phase.to_owned())),
+            marks: [0, 1].map(|at| sides[at].map_or(Mark::None, |side| runs[at].mark(side, phase, metric))),
+            has_limit: (0..2).any(|at| sides[at].is_some_and(|side| runs[at].has_limit(side, phase, metric))),
             is_ranked: ranked.first().is_some_and(|first| first.0 == metric && first.1 == phase),
         })
     }

@@ -13,6 +13,17 @@ struct UserLimit {
     value: f64,
     /// The figure that made it fail, like `3.01 s in trial 2`. `None` unless it has failed.
     failure: Option<String>,
+    /// Whether it has failed, or fails the run for lack of proof.
+    is_unmet: bool,
+}
+
+/// The line that a chart draws for the limits on a metric.
+pub(crate) struct DrawnLimit {
+    pub(crate) value: f64,
+    /// The subjects that have it. Empty if all do.
+    pub(crate) subjects: Vec<String>,
+    /// Its phase, if another one has another limit.
+    pub(crate) phase: Option<String>,
 }
 
 /// How a subject's median did against its limits.
@@ -25,10 +36,10 @@ pub(crate) enum Mark {
 }
 
 impl Concluded {
-    /// Whether `figure` is beyond a limit that the subject has failed. A trial that a limit set aside has failed none.
+    /// Whether `figure` is beyond a limit that the subject has not met. A trial that a limit set aside has failed none.
     pub(crate) fn misses_limit(&self, subject: &Subject, phase: &str, metric: Metric, figure: f64) -> bool {
         let mut limits = self.limits_on(subject, phase, metric);
-        limits.any(|limit| limit.failure.is_some() && !limit.operator.holds(figure, limit.value))
+        limits.any(|limit| limit.is_unmet && !limit.operator.holds(figure, limit.value))
     }
 
     pub(crate) fn mark(&self, subject: &Subject, phase: &str, metric: Metric) -> Mark {
@@ -51,14 +62,50 @@ impl Concluded {
         figure.is_some_and(|figure| self.misses_limit(subject, &hold.trend.phase, metric, figure))
     }
 
-    /// The limit for a chart of this metric, in one phase or in all. `None` also if subjects or phases have different ones.
-    pub(crate) fn drawn_limit(&self, phase: Option<&str>, metric: Metric) -> Option<f64> {
-        let all = self.subjects.iter().flat_map(|subject| self.user_limits(subject));
-        let mut values = all
-            .filter(|limit| limit.metric == metric && phase.is_none_or(|phase| limit.phase == phase))
-            .map(|limit| limit.value);
-        let first = values.next().filter(|value| value.is_finite() && *value > 0.0)?;
-        values.all(|value| value == first).then_some(first)
+    /// The strictest limit on this metric, in one phase or in all.
+    pub(crate) fn drawn_limit(&self, phase: Option<&str>, metric: Metric) -> Option<DrawnLimit> {
+        let of_subject = |subject: &Subject| {
+            let mut limits = self.user_limits(subject);
+            limits.retain(|limit| limit.metric == metric && phase.is_none_or(|phase| limit.phase == phase));
+            limits.retain(|limit| limit.value.is_finite() && limit.value > 0.0);
+            limits
+        };
+        let limits = Vec::from_iter(self.subjects.iter().map(of_subject));
+        let strictest = limits.iter().flatten().reduce(|known, next| {
+            if next.value != known.value && known.operator.holds(next.value, known.value) {
+                next
+            } else {
+                known
+            }
+        })?;
+        let is_same = |limit: &UserLimit| limit.value == strictest.value;
+        let holders = self.subjects.iter().zip(&limits).filter(|(_, own)| own.iter().any(is_same));
+        let mut subjects = Vec::from_iter(holders.map(|(subject, _)| subject.name.clone()));
+        if subjects.len() == self.subjects.len() {
+            subjects.clear();
+        }
+        let phases_differ =
+            limits.iter().flatten().any(|limit| limit.phase != strictest.phase && !is_same(limit));
+        Some(DrawnLimit {
+            value: strictest.value,
+            subjects,
+            phase: phases_differ.then(|| strictest.phase.clone()),
+        })
+    }
+
+    pub(crate) fn has_limit(&self, subject: &Subject, phase: &str, metric: Metric) -> bool {
+        self.limits_on(subject, phase, metric).next().is_some()
+    }
+
+    /// Each metric of a phase in which a subject has a figure that missed a limit.
+    pub(crate) fn missed_metrics(&self) -> Vec<PhaseMetric> {
+        let mut all = self.limited_metrics();
+        all.retain(|(metric, phase)| {
+            let mut measured =
+                self.subjects.iter().filter(|subject| subject.figure(phase, *metric).is_some());
+            measured.any(|subject| self.mark(subject, phase, *metric) != Mark::None)
+        });
+        all
     }
 
     /// Each metric that has a limit, once for each of its phases.
@@ -92,6 +139,7 @@ impl Concluded {
                     operator: gate.operator(),
                     value,
                     failure,
+                    is_unmet: matches!(verdict.outcome, LimitOutcome::Failed | LimitOutcome::Inconclusive),
                 });
             }
         }
@@ -125,7 +173,7 @@ impl Concluded {
                     readings.into_iter().flatten().find(|reading| !operator.may_hold(reading.range, value));
                 let failure = miss.filter(|_| judgement.verdict == Verdict::Missed);
                 let failure = failure.map(|reading| reading.words(Some(metric.unit())));
-                all.push(UserLimit { phase, metric, operator, value, failure });
+                all.push(UserLimit { phase, metric, operator, value, is_unmet: failure.is_some(), failure });
             }
         }
         all

@@ -5,7 +5,11 @@
 
 use serde::Serialize;
 
-use crate::conclusion::{Concluded, gate::Gate};
+use crate::conclusion::{
+    Concluded,
+    gate::Gate,
+    sweep::{self, Sweep},
+};
 
 /// The comment that has the command is indented.
 const COMMAND: &str = "#     ";
@@ -34,6 +38,31 @@ impl Again {
         }
         again
     }
+
+    /// A gate that was added to a single point has no place in the sweep's command, so a note names it.
+    pub(crate) fn of_sweep(sweep: &Sweep) -> Self {
+        let mut again = Self::from_profile(&sweep.whole, sweep.profile_text.as_deref());
+        let words = shlex::split(&again.command).unwrap_or_default();
+        for point in &sweep.points {
+            let label = sweep::label(&sweep.axes, &point.values);
+            for asked in point.run.asked_gates() {
+                if !is_of_profile(&point.run, &asked.gate)
+                    && !words.iter().any(|word| word.trim() == asked.gate)
+                {
+                    again.notes.push(format!(
+                        "This leaves out the gate `{}` of the point {label}. That point's page has a command with it.",
+                        asked.gate
+                    ));
+                }
+            }
+        }
+        again
+    }
+}
+
+fn is_of_profile(run: &Concluded, gate: &str) -> bool {
+    let gates = run.profile.as_written["gates"].as_array().map(Vec::as_slice).unwrap_or_default();
+    gates.iter().any(|written| written.as_str().map(str::trim) == Some(gate))
 }
 
 /// Returns the command with the gates that the record has now, as far as they need no baseline.
@@ -42,11 +71,10 @@ fn with_present_gates(run: &Concluded, command: &str) -> String {
     let Some(words) = shlex::split(command).filter(|_| !run.subjects.is_empty()) else {
         return command.to_owned();
     };
-    let of_profile = run.profile.as_written["gates"].as_array().map(Vec::as_slice).unwrap_or_default();
     let mut asked = Vec::from_iter(run.asked_gates());
     asked.retain(|asked| asked.gate.parse::<Gate>().is_ok_and(|gate| !gate.needs_baseline()));
     let is_strict = asked.iter().any(|asked| asked.strict);
-    asked.retain(|asked| !of_profile.iter().any(|gate| gate.as_str().map(str::trim) == Some(&asked.gate)));
+    asked.retain(|asked| !is_of_profile(run, &asked.gate));
 
     let mut others = Vec::new();
     let mut written = Vec::new();

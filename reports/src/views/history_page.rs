@@ -104,6 +104,15 @@ impl History {
     }
 }
 
+/// The page's sentences as lines of text.
+pub(crate) fn verdict(rows: &[Row]) -> String {
+    let mut text = String::new();
+    for Sentence { before, run, after } in sentences(rows, Path::new("")) {
+        text.extend(["\n".to_owned(), before, run.map(|run| run.label).unwrap_or_default(), after]);
+    }
+    text + "\n"
+}
+
 /// The lasting changes with the latest first, then what may hide one, and else that there is none.
 fn sentences(rows: &[Row], runs_folder: &Path) -> Vec<Sentence> {
     let mut changes =
@@ -121,7 +130,13 @@ fn sentences(rows: &[Row], runs_folder: &Path) -> Vec<Sentence> {
         return all;
     }
     if all.is_empty() {
-        all.push("no lasting change.".to_owned().into());
+        let has_one_load = rows.iter().all(|row| row.profile == rows[0].profile);
+        let scope = if has_one_load {
+            ""
+        } else {
+            " under one load. The runs had different loads, which are not compared"
+        };
+        all.push(format!("no lasting change{scope}.").into());
     }
     if short_rows > 0 {
         all.push(format!("{short_rows} of the {} charts have too few runs to tell.", rows.len()).into());

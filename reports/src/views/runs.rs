@@ -1,5 +1,6 @@
 //! The page of several runs side by side, each system compared with the first run that has it.
 
+use indexmap::IndexSet;
 use queuebench_model::{Interval, Metric};
 use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Ink, LoadCurve, Plot, Width};
 use queuebench_outputs::summary::Summary;
@@ -12,7 +13,7 @@ use super::{
     tables,
 };
 use crate::{
-    conclusion::{Concluded, RunComparison},
+    conclusion::{Concluded, DrawnLimit, RunComparison},
     histograms::{Histograms, Kind},
     text::{Figure, Scale, count, distinct, ratio},
     views::{
@@ -22,6 +23,7 @@ use crate::{
     },
     words::{
         answer::short_noun,
+        marks::limit_label,
         run_comparison::{Comparison, LETTERS},
         summary_table::State,
     },
@@ -185,7 +187,8 @@ fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
     let mut joined: Option<Chart> = None;
     for LabelledRun { letter, run, .. } in runs.iter().rev() {
         let Some(curves) = run.curves() else { continue };
-        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, None, palette).with_caption("");
+        let limit_us = run.drawn_limit(None, curve::metric(run.counted)).map(|limit| limit.value);
+        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, limit_us, palette).with_caption("");
         let Plot::LoadCurve(LoadCurve { lines, .. }) = &mut chart.plot else { continue };
         for line in lines.iter_mut() {
             if joined.is_some() {
@@ -218,14 +221,23 @@ fn sections(
 ) -> Vec<Section> {
     let by_phase = |id, metric| {
         let of_phase = |(index, phase): (usize, &&str)| {
-            let all = compared
-                .iter()
-                .flat_map(|(pair, found)| found.iter().map(|one| (pair.map(|run| run.letter), one)));
-            let found: Vec<_> = all.filter(|(_, one)| one.phase == *phase && one.metric == metric).collect();
-            (!found.is_empty()).then(|| dots_of(&format!("chart-{id}-{index}"), phase, &found, palette))
+            let mut all = compared.iter().flat_map(|(_, found)| found);
+            let is_compared = all.any(|one| one.phase == *phase && one.metric == metric);
+            dots_of(&format!("chart-{id}-{index}"), phase, metric, runs, palette).filter(|_| is_compared)
         };
         phases.iter().enumerate().filter_map(of_phase).collect()
     };
+    let mut limited =
+        Vec::from_iter(IndexSet::<_>::from_iter(runs.iter().flat_map(|one| one.run.limited_metrics())));
+    limited.retain(|(metric, _)| {
+        metric.is_latency() && ![Metric::EndToEndP95, Metric::ResponseP95].contains(metric)
+    });
+    let charts = limited.iter().enumerate().filter_map(|(index, (metric, phase))| {
+        let chart = dots_of(&format!("chart-limited-{index}"), phase, *metric, runs, palette)?;
+        Some(chart.with_caption(&format!("{}, {phase}", metric.title())))
+    });
+    let text = "Each system in every run, against the latest limit. Lower is better.";
+    let limited = section("limited", "Latencies with a limit", text, "three", charts.collect());
     let text = "Each system in every run, with intervals over trials. Lower is better.";
     let end_to_end =
         section("end-to-end", "End to end, p95", text, "three", by_phase("end-to-end", Metric::EndToEndP95));
@@ -240,30 +252,49 @@ fn sections(
         phases.iter().enumerate().filter_map(|(index, phase)| percentiles_of(index, phase, runs, palette));
     let text = "All trials of a run together; later runs have stronger colours. Lower is better.";
     let percentiles = section("percentiles", "By percentile", text, "one", charts.collect());
-    [end_to_end, response, throughput, finished, percentiles].into_iter().flatten().collect()
+    [limited, end_to_end, response, throughput, finished, percentiles].into_iter().flatten().collect()
 }
 
-fn dots_of(id: &str, phase: &str, compared: &[([&str; 2], &RunComparison)], palette: &Palette) -> Chart {
-    let medians = compared.iter().flat_map(|(_, c)| [c.first.median, c.second.median]);
-    let metric = compared[0].1.metric;
-    let scale = Scale::for_values(metric.unit(), medians);
-    let row = |letter: &str, interval: Interval, subject: &str| Dot {
+/// That of the latest run that has one.
+fn latest_limit(runs: &[LabelledRun<'_>], phase: &str, metric: Metric) -> Option<DrawnLimit> {
+    runs.iter().rev().find_map(|one| one.run.drawn_limit(Some(phase), metric))
+}
+
+/// `None` if no run has the figure.
+fn dots_of(
+    id: &str,
+    phase: &str,
+    metric: Metric,
+    runs: &[LabelledRun<'_>],
+    palette: &Palette,
+) -> Option<Chart> {
+    let mut figures = Vec::new();
+    for subject in distinct(runs.iter().flat_map(|one| &one.run.subjects).map(|subject| &subject.name)) {
+        let in_run = |one: &LabelledRun<'_>| {
+            Some((subject, one.letter, one.run.subject(subject)?.figure(phase, metric)?))
+        };
+        figures.extend(runs.iter().filter_map(in_run));
+    }
+    if figures.is_empty() {
+        return None;
+    }
+    let scale = Scale::for_values(metric.unit(), figures.iter().map(|(.., interval)| interval.median));
+    let row = |(subject, letter, interval): (&str, &str, Interval)| Dot {
         name: format!("{subject} {letter}"),
         ink: palette.ink(subject),
         text: scale.labelled(&interval),
         interval: Some(estimate(interval)),
     };
-    let mut rows: Vec<Dot> = Vec::new();
-    for subject in distinct(compared.iter().map(|(_, c)| &c.subject)) {
-        let of_subject: Vec<_> = compared.iter().filter(|(_, c)| c.subject == subject).collect();
-        rows.push(row(of_subject[0].0[0], of_subject[0].1.first, subject));
-        rows.extend(of_subject.iter().map(|([_, letter], c)| row(letter, c.second, subject)));
-    }
+    let rows = Vec::from_iter(figures.into_iter().map(row));
     let title = format!("{}, {phase}, run by run", metric.title());
     let description = "A dot for each system and run, with its interval.";
     let cells: Vec<_> = rows.iter().map(|row| vec![row.name.clone(), row.text.clone()]).collect();
-    let chart = Chart::new(id, &title, description, Plot::Dots(Dots::new(rows, tick_of(metric.unit()))));
-    chart.with_caption(phase).with_data(&["System and run", "Median"], cells)
+    let mut dots = Dots::new(rows, tick_of(metric.unit()));
+    if let Some(limit) = latest_limit(runs, phase, metric) {
+        dots.draw_limit(limit.value, limit_label(&limit, metric));
+    }
+    let chart = Chart::new(id, &title, description, Plot::Dots(dots));
+    Some(chart.with_caption(phase).with_data(&["System and run", "Median"], cells))
 }
 
 fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Chart> {
@@ -299,7 +330,13 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let title = format!("{latency} by percentile, {phase}, run by run");
     let id = format!("chart-percentiles-{index}");
     let description = "A curve for each system and run.";
-    let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest });
+    let mut limited = runs.iter().rev().flat_map(|one| one.run.limited_metrics());
+    let limit = limited.find_map(|(limited, _)| {
+        let is_shown = limited.quantile().is_some() && limited.is_end_to_end() == metric.is_end_to_end();
+        let limit = latest_limit(runs, phase, limited).filter(|_| is_shown)?;
+        Some((limit.value, format!("{}: {}", limited.title(), limit_label(&limit, limited))))
+    });
+    let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest }).with_limit(limit);
     Some(
         chart
             .with_caption(&format!("{latency}, {phase}"))

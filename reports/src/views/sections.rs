@@ -3,19 +3,20 @@
 use queuebench_model::{Interval, Metric, Model, NOISE_THRESHOLD, Unit};
 use queuebench_outputs::{
     axis::{Axis, latency_tick},
-    chart::{Chart, Dot, Dots, Estimate, Ink, Plot},
+    chart::{Chart, Dot, Dots, Ink, Plot},
 };
 
 use crate::{
     conclusion::{Concluded, Group, Subject},
     histograms::Histograms,
     run::Counted,
-    text::{self, Scale, and, bounds, capitalized, count, or_dash, plural},
+    text::{self, and, bounds, capitalized, count, or_dash, plural},
     views::{
         chart::{Section, estimate, extent, section, tick_of},
         curve,
         palette::Palette,
     },
+    words::marks,
     words::{columns::work_words, load::column_scale},
 };
 
@@ -125,8 +126,8 @@ impl Sections<'_> {
 
     /// The line for a chart of this latency, in one phase or in all.
     fn limit_line(&self, phase: Option<&str>, metric: Metric) -> Option<(f64, String)> {
-        let us = self.run.drawn_limit(phase, metric)?;
-        Some((us, format!("limit {}", latency_tick(us))))
+        let limit = self.run.drawn_limit(phase, metric)?;
+        Some((limit.value, format!("limit {}{}", latency_tick(limit.value), marks::scope(&limit))))
     }
 
     /// The line for a chart that has several percentiles, or stands for them. It names the one that is limited.
@@ -136,10 +137,14 @@ impl Sections<'_> {
             metric.is_latency()
                 && if is_end_to_end { metric.is_end_to_end() } else { metric.is_response_time() }
         });
-        metrics.sort_by_key(|metric| metric.quantile() != Some(0.95));
+        let missed = Vec::from_iter(self.run.missed_metrics().into_iter().map(|(metric, _)| metric));
+        metrics.sort_by_key(|metric| {
+            (metric.quantile().is_none(), !missed.contains(metric), metric.quantile() != Some(0.95))
+        });
         metrics.into_iter().find_map(|metric| {
-            let us = self.run.drawn_limit(phase, metric)?;
-            Some((us, format!("limit of {}: {}", metric.title(), latency_tick(us))))
+            let limit = self.run.drawn_limit(phase, metric)?;
+            let scope = marks::scope(&limit);
+            Some((limit.value, format!("limit of {}{scope}: {}", metric.title(), latency_tick(limit.value))))
         })
     }
 
@@ -199,12 +204,8 @@ impl Sections<'_> {
         let mut dots = Dots { headings, ..Dots::new(rows, tick_of(metric.unit())) };
         dots.axis = axis.unwrap_or(dots.axis);
         if let Some(limit) = self.run.drawn_limit(Some(phase), metric) {
-            let plotted = if metric.unit() == Unit::Bytes { limit / scale.factor } else { limit };
-            let figures = dots.rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values);
-            if !(dots.axis.low..dots.axis.high).contains(&plotted) {
-                dots.axis = Axis::for_values(figures.chain([plotted]));
-            }
-            dots.limit = Some((plotted, format!("limit {}", Scale::alone(metric.unit(), limit))));
+            let plotted = if metric.unit() == Unit::Bytes { limit.value / scale.factor } else { limit.value };
+            dots.draw_limit(plotted, marks::limit_label(&limit, metric));
         }
         if metric.is_cost() && self.has_short_names() {
             dots.in_a_row = 4;
@@ -230,7 +231,7 @@ impl Sections<'_> {
         let limits = phases
             .iter()
             .flat_map(|phase| metrics.iter().filter_map(|metric| self.run.drawn_limit(Some(phase), *metric)));
-        Axis::for_values(intervals.flat_map(extent).chain(limits))
+        Axis::for_values(intervals.flat_map(extent).chain(limits.map(|limit| limit.value)))
     }
 
     /// One chart for each phase, all on one axis.
@@ -251,7 +252,7 @@ impl Sections<'_> {
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
         let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
-        let limit_us = self.run.drawn_limit(None, curve::metric(self.run.counted));
+        let limit_us = self.run.drawn_limit(None, curve::metric(self.run.counted)).map(|limit| limit.value);
         let chart =
             curve::chart("chart-curve", curve::TITLE, curves, limit_us, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])

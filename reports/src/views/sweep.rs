@@ -72,7 +72,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         curves => Serde(curve_charts(sweep)),
         leading => Serde(charts(sweep, &drawn, "sweep")),
         table => points::table(sweep, &columns, &palette),
-        again => Serde(Again::from_profile(whole, sweep.profile_text.as_deref())),
+        again => Serde(Again::of_sweep(sweep)),
         secondary => Serde(charts(sweep, &secondary, "more")),
         load => Serde(sweep.each().next().map(page::load)),
         subjects => subjects.collect::<Value>(),
@@ -111,7 +111,10 @@ fn curve_charts(sweep: &Sweep) -> Vec<Chart> {
         } else {
             format!("chart-curve-{}", charts.len() + 1)
         };
-        let limit_us = sweep.each().find_map(|run| run.drawn_limit(None, curve::metric(curves.counted)));
+        let limit_us = sweep
+            .each()
+            .find_map(|run| run.drawn_limit(None, curve::metric(curves.counted)))
+            .map(|limit| limit.value);
         charts.push(curve::chart(&id, &title, &curves, limit_us, &palette));
     }
     charts
@@ -160,7 +163,10 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
             figures: slice.points.iter().map(figure).collect(),
         }
     };
-    let limit = sweep.each().find_map(|run| run.drawn_limit(Some(&measure.phase), measure.metric));
+    let limit = sweep
+        .each()
+        .find_map(|run| run.drawn_limit(Some(&measure.phase), measure.metric))
+        .map(|limit| limit.value);
     let axis = &sweep.axes[0];
     SweepPlot {
         key: axis.key.clone(),

@@ -172,7 +172,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 ..Cell::default()
             }
         }
-        Column::Figure(metric, phase) => {
+        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
             let interval = subject.figure(phase, *metric);
             let rate =
                 interval.filter(|_| metric.unit() == Unit::PerSecond && is_leading(run, phase, *metric));
@@ -244,7 +244,9 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
             brief: format!("highest {}/s", run.counted.many()),
             leads: true,
         },
-        Column::Figure(metric, phase) => heading_of_figure(run, *metric, phase),
+        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
+            heading_of_figure(run, *metric, phase)
+        }
         Column::Held(metric, phase) => {
             let held = hold::held(run).unwrap_or_default();
             let beside = heading_of_figure(run, *metric, phase);
@@ -335,7 +337,7 @@ pub(super) fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metr
     } else if subject.row(phase).unsent_share.is_some() {
         Some("△ not all were sent")
     } else if subject.row(phase).consumers_fell_behind {
-        Some(if subject.kind.is_behind_broker { "△ its lag grew" } else { "△ consumer lag grew" })
+        Some(if subject.kind.is_behind_broker { "△ fell behind" } else { "△ consumers fell behind" })
     } else if subject.row(phase).doubt.is_limited {
         Some("△ limited by queuebench")
     } else if subject.row(phase).producers_fell_behind() {

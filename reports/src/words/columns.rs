@@ -71,6 +71,8 @@ pub(crate) enum Column {
     /// The rate that a search found. It replaces the throughput.
     Capacity,
     Figure(Metric, String),
+    /// A figure that has a column only because it missed a limit.
+    Missed(Metric, String),
     /// The hold's figure, beside that of the rounds.
     Held(Metric, String),
     Program(&'static ProgramColumn),
@@ -111,6 +113,14 @@ impl Column {
             columns.push(Self::Figure(metric, phase.clone()));
             if hold::has_column(run, &phase, metric) {
                 columns.push(Self::Held(metric, phase));
+            }
+        }
+        for (metric, phase) in run.missed_metrics() {
+            if !columns
+                .iter()
+                .any(|column| matches!(column, Self::Figure(of, at) if *of == metric && *at == phase))
+            {
+                columns.push(Self::Missed(metric, phase));
             }
         }
         let is_cost = |column: &Self| matches!(column, Self::Figure(metric, _) if metric.is_cost());

@@ -1,6 +1,6 @@
 //! The figures of a hold in the table of the answer, and the note on how long its figures were measured.
 
-use queuebench_model::{Hold, Metric, Quantity, Unit};
+use queuebench_model::{Hold, KeptUp, Metric, Quantity, Unit};
 
 use crate::{
     conclusion::{Concluded, Subject},
@@ -41,7 +41,7 @@ pub(crate) fn has_column(run: &Concluded, phase: &str, metric: Metric) -> bool {
     })
 }
 
-/// A subject's held figure in the unit of the column beside it, and a word on its drift or disturbance. The figure
+/// A subject's held figure in the unit of the column beside it, and a word on its backlog, drift or disturbance. The figure
 /// names its rate unless the heading does.
 pub(crate) fn cell(
     run: &Concluded,
@@ -61,7 +61,8 @@ pub(crate) fn cell(
     let drift = hold.trend.drifts().iter().find(|drift| drift.quantity == quantity);
     let value = significant(hold.figure(metric)? / column_scale(run, phase, metric).factor, 3);
     let drift = drift.map(|drift| if drift.to < drift.from { "↘ falls" } else { "↗ rises" });
-    let word = drift.or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
+    let behind = (hold.kept_up == Some(KeptUp::No) && quantity.is_speed()).then_some("△ fell behind");
+    let word = behind.or(drift).or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
     let rate = if shared_rate(run).is_some() { String::new() } else { at_rate(hold.offered_per_s) };
     let bound = if hold.is_lower_bound(metric) { "≥" } else { "" };
     Some((format!("{bound}{value}{rate}"), word))

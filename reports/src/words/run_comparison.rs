@@ -1,7 +1,7 @@
 //! The answer of a comparison of runs, which holds each system against the first run that has it. The terminal, Markdown and the pages all show this one.
 
 use indexmap::IndexMap;
-use queuebench_outputs::summary::{self, ComparedRun, Line, Log, Note, Summary};
+use queuebench_outputs::summary::{ComparedRun, Line, Log, Note, Summary};
 
 use super::{
     answer::{caveats, sentences},
@@ -81,7 +81,8 @@ impl Comparison {
         tables.retain(|table| !table.rows.is_empty());
         let (lines, findings) = lines::all(runs, &pairs);
         let (of_runs, notes) = caveats_and_notes(runs);
-        let caveats = [differences(&pairs), of_runs, Vec::from_iter(not_decided(&pairs))].concat();
+        let (caveats, further) =
+            caveats::split([differences(&pairs), of_runs, Vec::from_iter(not_decided(&pairs))].concat());
         let summary = Summary {
             title: if pairs.iter().all(|pair| pair.baseline.letter == baseline.letter) {
                 title(baseline, later)
@@ -89,17 +90,14 @@ impl Comparison {
                 format!("{} runs compared", runs.len())
             },
             lines,
-            caveats: caveats
-                .into_iter()
-                .map(|Caveat { title, text }| summary::Caveat { title, text })
-                .collect(),
+            caveats,
             logs: later.iter().flat_map(logs_of).collect(),
             runs: runs.iter().map(legend).collect(),
             tables: tables.iter().map(|table| (None, table.plain())).collect(),
             details: findings.clone(),
             findings,
             gates: later.iter().flat_map(|one| gates(one, later.len() > 1)).collect(),
-            notes,
+            notes: further.into_iter().chain(notes).collect(),
             command: runs.iter().map(|one| one.run.command.as_str()).collect::<Vec<_>>().join("\n"),
             ..Summary::default()
         };

@@ -38,9 +38,12 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         head.push("ack survives".to_owned());
     }
     head.push(run.kind.terms.verdict_heading.to_owned());
+    let missed = run.missed_metrics();
     let is_secondary = |at: &usize| match &columns[at - 1] {
         Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
-        Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
+        Column::Figure(metric, phase) => {
+            !is_leading(run, phase, *metric) && !missed.contains(&(*metric, phase.clone()))
+        }
         // Under a fault, the time to recover says more.
         // The lines of the answer have them too.
         Column::Lag(_) => true,
@@ -89,7 +92,9 @@ fn heading(run: &Concluded, column: &Column) -> String {
         Column::Figure(metric, phase) if phase_heading(run, phase, *metric).is_some() => {
             format!("p95 {} in {phase}", column_scale(run, phase, *metric).word)
         }
-        Column::Figure(metric, phase) => format!("{} {}", short(*metric, phase), brief_load(run, phase)),
+        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
+            format!("{} {}", short(*metric, phase), brief_load(run, phase))
+        }
         Column::Held(metric, phase) => {
             format!("{} {}", short(*metric, phase), hold::held(run).unwrap_or_default())
         }
@@ -107,21 +112,25 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         Column::Capacity => CapacityCell::for_subject(run, subject).map(|cell| {
             (cell.value, if cell.is_lower_bound { Some("at least".to_owned()) } else { cell.interval })
         }),
-        Column::Figure(metric, phase) if let Some(range) = range_cell(run, subject, phase, *metric) => {
+        Column::Figure(metric, phase) | Column::Missed(metric, phase)
+            if let Some(range) = range_cell(run, subject, phase, *metric) =>
+        {
             Some((range, None))
         }
-        Column::Figure(metric, phase) => subject.figure(phase, *metric).map(|interval| {
-            let figure = column_scale(run, phase, *metric).figure(&interval);
-            let note = if *metric == Metric::RssPeak {
-                subject.memory_note()
-            } else {
-                failed_note(subject, phase, *metric)
-            };
-            let note = note.map(str::to_owned);
-            let note = note.or_else(|| marks::note(run, subject, phase, *metric));
-            let is_capped = metric.unit() == Unit::PerSecond && subject.row(phase).doubt.is_limited;
-            (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
-        }),
+        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
+            subject.figure(phase, *metric).map(|interval| {
+                let figure = column_scale(run, phase, *metric).figure(&interval);
+                let note = if *metric == Metric::RssPeak {
+                    subject.memory_note()
+                } else {
+                    failed_note(subject, phase, *metric)
+                };
+                let note = note.map(str::to_owned);
+                let note = note.or_else(|| marks::note(run, subject, phase, *metric));
+                let is_capped = metric.unit() == Unit::PerSecond && subject.row(phase).doubt.is_limited;
+                (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
+            })
+        }
         Column::Held(metric, phase) => {
             hold::cell(run, subject, phase, *metric).map(|(value, drift)| (value, drift.map(str::to_owned)))
         }
@@ -135,7 +144,9 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
     };
     let (value, below) = found.unzip();
     let is_missed = match column {
-        Column::Figure(metric, phase) => run.mark(subject, phase, *metric) == Mark::Missed,
+        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
+            run.mark(subject, phase, *metric) == Mark::Missed
+        }
         Column::Held(metric, _) => run.hold_misses_limit(subject, *metric),
         _ => false,
     };

@@ -184,7 +184,7 @@ fn the_class_of_a_given_etcd_is_unknown_or_as_stated() {
     let unstated = run(&dir, &etcd.address, LIGHT, &[]);
     assert_exit(&unstated, 0);
     let answer = text(&unstated.stdout);
-    assert!(answer.contains("etcd: flushing unknown") && !answer.contains("volatile"), "{answer}");
+    assert!(answer.contains(" not known ") && !answer.contains("volatile"), "{answer}");
     assert_eq!(class(), "volatile");
     let stated = run(&dir, &etcd.address, &format!("{LIGHT} --durability power-loss"), &[]);
     assert_fails(&stated, 0, "as stated by you");

@@ -193,6 +193,15 @@ impl Dots {
         let axis = Axis::for_values(rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values));
         Self { rows, headings: Vec::new(), limit: None, in_a_row: 3, axis, tick }
     }
+
+    /// Widens the axis if the limit lies outside of it.
+    pub fn draw_limit(&mut self, value: f64, label: String) {
+        if !(self.axis.low..self.axis.high).contains(&value) {
+            let figures = self.rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values);
+            self.axis = Axis::for_values(figures.chain([value]));
+        }
+        self.limit = Some((value, label));
+    }
 }
 
 /// One subject's curve.

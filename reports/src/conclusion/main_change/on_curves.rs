@@ -6,7 +6,7 @@ use queuebench_model::{Interval, Metric, TRIALS_MIN};
 use super::{MainChange, Outcome, Value};
 use crate::{
     conclusion::{
-        Concluded, Origin, Reach, Subject, SubjectCurve,
+        Concluded, Mark, Origin, Reach, Subject, SubjectCurve,
         table::{Compared, Figure, Pairing},
     },
     run::Counted,
@@ -47,6 +47,7 @@ fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: Stri
         outcome: Outcome::from_verdict(verdict, ci95),
         origins: [rate_per_s; 2].map(|per_s| Some(Origin::Rate(per_s))),
         is_ranked: false,
+        marks: [Mark::None, Mark::None],
         has_limit: false,
     })
 }
@@ -82,6 +83,7 @@ fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metri
         outcome,
         origins: rates_per_s.map(|per_s| per_s.map(Origin::Rate)),
         is_ranked: false,
+        marks: [Mark::None, Mark::None],
         has_limit: false,
     })
 }

@@ -89,9 +89,12 @@ impl Objective {
             Verdict::NotJudged => format!("its soak test of {length} proves nothing"),
         };
         let reason = last.reasons.first().cloned().unwrap_or_default();
+        // The reason of a figure may end with a general one.
+        let mut reasons = last.reasons.clone();
+        reasons.retain(|one| !last.reasons.iter().any(|other| other.ends_with(&format!(": {one}"))));
         ObjectiveVerdict {
             verdict,
-            reasons: [vec![format!("it passed short trials, but {but}")], last.reasons].concat(),
+            reasons: [vec![format!("it passed short trials, but {but}")], reasons].concat(),
             miss: Miss { place: Some("in its soak test".to_owned()), conditions: last.missed, reason },
         }
     }

@@ -29,7 +29,7 @@ fn sweep(axes: &[(&str, &str)], rates: &[[f64; 2]]) -> Sweep {
         if axes[0].key == "consumers" {
             run.profile["workload"]["consumers"] = values[0].parse::<u32>().unwrap().into();
         }
-        (run, format!("points/{}", values.join("-")))
+        (run, "points/1".to_owned())
     };
     let points = combinations(&axes).into_iter().zip(rates).map(point).collect();
     Sweep::from_records(Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points)

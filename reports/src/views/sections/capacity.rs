@@ -131,7 +131,7 @@ pub(crate) fn table_of_search(search: &CapacitySearch, counted: Counted) -> Capt
         })
     });
     let metric = format!("{} ms", metric.title());
-    let head = ["System", "Step", "Offered/s", "Achieved/s", metric.as_str(), "Lost", "Objective"];
+    let head = ["System", "Step", "Offered/s", "Acked/s", metric.as_str(), "Lost", "Objective"];
     CaptionedTable::new("Every trial of the search", &head, rows)
 }
 

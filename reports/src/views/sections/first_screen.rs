@@ -25,6 +25,8 @@ struct Figures {
     /// Whether the rate of each is only a lower bound.
     are_limited: Vec<bool>,
     limit: Option<f64>,
+    /// Whose limit it is, if not everybody's.
+    limit_scope: String,
     /// Each subject may have been held at another rate.
     is_held: bool,
 }
@@ -66,6 +68,7 @@ impl Sections<'_> {
             intervals,
             are_limited: subjects.iter().map(|subject| self.run.is_rate_capped(subject, phase)).collect(),
             limit,
+            limit_scope: String::new(),
             is_held: false,
         }
     }
@@ -100,7 +103,11 @@ impl Sections<'_> {
         let (subjects, headings) = self.grouped();
         let all = [(self.run.latency_metric(&steady), steady), (self.run.rate_metric(&highest), highest)]
             .map(|(metric, phase)| {
-                self.figures(&subjects, &phase, metric, self.run.drawn_limit(Some(&phase), metric))
+                let limit = self.run.drawn_limit(Some(&phase), metric);
+                Figures {
+                    limit_scope: limit.as_ref().map(crate::words::marks::scope).unwrap_or_default(),
+                    ..self.figures(&subjects, &phase, metric, limit.map(|limit| limit.value))
+                }
             });
         self.side_by_side("latency", "p95 and throughput", &subjects, &headings, all.into())
     }
@@ -137,7 +144,9 @@ impl Sections<'_> {
             let dots = Dots {
                 rows,
                 headings: headings.to_vec(),
-                limit: limit.map(|limit| (limit / factor, format!("limit {}", written(limit)))),
+                limit: limit.map(|limit| {
+                    (limit / factor, format!("limit {}{}", written(limit), figures.limit_scope))
+                }),
                 in_a_row: all.len().min(2),
                 axis: Axis::for_values(values.chain(limit).map(|value| value / factor)),
                 tick,

@@ -45,7 +45,7 @@ fn why_at_least(limit: CapacityLimit) -> Option<&'static str> {
         CapacityLimit::Slo => None,
         CapacityLimit::Harness => Some("at least: limited by queuebench"),
         CapacityLimit::UpperBound => Some("at least: the search reached its highest rate"),
-        CapacityLimit::Time => Some("at least: time was up"),
+        CapacityLimit::Time => Some("at least: the search did not finish"),
     }
 }
 

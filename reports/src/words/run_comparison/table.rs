@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Named, Pair};
 use crate::{
-    conclusion::{DeliveryState, MainChange, Origin, Outcome, SubjectChanges, Value},
+    conclusion::{DeliveryState, MainChange, Mark, Origin, Outcome, SubjectChanges, Value},
     run::Counted,
     text::{
         Scale, or_dash, range_of_times,
@@ -15,6 +15,7 @@ use crate::{
     },
     words::{
         answer::short_noun,
+        marks::marked,
         summary_table::{State, delivery},
     },
 };
@@ -36,6 +37,8 @@ pub(crate) struct ChangeRow {
     figure: String,
     /// Each run's text, and the smaller one below it.
     values: [(String, String); 2],
+    /// Whether each run's figure missed a limit of that run.
+    is_missed: [bool; 2],
     /// `None` in the row of a delivery.
     change: Option<State>,
     /// The interval of the ratio.
@@ -94,6 +97,7 @@ fn delivery_row(runs: [&Named<'_>; 2], subject: &SubjectChanges<'_>) -> Option<C
         figure: doubted.kind.terms.verdict_heading.to_owned(),
         values: sides
             .map(|side| (or_dash(side.map(|(run, side)| delivery(run, side).to_string())), String::new())),
+        is_missed: [false; 2],
         change: None,
         detail: String::new(),
         origins: [None, None],
@@ -116,13 +120,20 @@ fn row(subject: &SubjectChanges<'_>, figure: &MainChange, counted: Counted) -> C
     {
         below = [old.name.clone(), new.name.clone()];
     }
+    for (below, mark) in below.iter_mut().zip(&figure.marks) {
+        if let Mark::MissedElsewhere(other) = mark {
+            *below = marked(other.clone(), true);
+        }
+    }
     let [below_before, below_after] = below;
+    let is_missed = figure.marks.each_ref().map(|mark| *mark == Mark::Missed);
     let (change, detail) = change(figure);
     ChangeRow {
         subject: subject.name.to_owned(),
         is_first: false,
         figure: figure_name(figure, counted),
-        values: [(before, below_before), (after, below_after)],
+        values: [(marked(before, is_missed[0]), below_before), (marked(after, is_missed[1]), below_after)],
+        is_missed,
         change: Some(change),
         detail,
         origins: [0, 1].map(|at| Some((subject.sides[at]?.name.clone(), figure.origins[at].clone()?))),

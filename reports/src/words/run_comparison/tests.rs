@@ -334,6 +334,8 @@ fn each_caveat_names_its_run() {
     let main = warn(warn(billing("main", &STEADY), WarningCode::DataInMemory), WarningCode::UnoptimisedBuild);
     let later = warn(warn(billing("pr-12", &SLOW), WarningCode::ServerPolicy), WarningCode::UnoptimisedBuild);
     let mut titles = caveat_titles(&[&main, &later]);
+    assert_eq!(titles.len(), 2, "the page has the third");
+    titles.push(summary(&[&main, &later]).notes.remove(0).title);
     titles.sort();
     let mut wanted = [
         format!("{} in main", WarningCode::DataInMemory.title()),

@@ -119,3 +119,35 @@ fn a_chart_of_a_limited_metric_draws_the_limit() {
         assert!(drawn.split_once("</svg>").unwrap().0.contains("500 ms</text>"), "{chart}");
     }
 }
+
+#[test]
+fn of_several_limits_a_chart_draws_the_strictest_and_says_whose_it_is() {
+    let (mut run, histograms) = sample::run();
+    for gate in ["p95 < 500ms", "nats.*.p95 < 200ms", "p95 < 900ms"] {
+        add_gate(&mut run, gate, None);
+    }
+    let page = html(&run, &histograms).unwrap();
+    assert!(page.contains("limit 200 ms for nats</text>") && !page.contains("limit 500 ms"));
+}
+
+#[test]
+fn a_metric_that_missed_its_limit_gets_a_column() {
+    let (mut run, _) = sample::run();
+    add_gate(&mut run, "nats.steady-10k.p99.9 < 1us", None);
+    let page = page(&run);
+    let table = page.split_once("class=\"answer ").unwrap().1.split_once("</table>").unwrap().0;
+    assert!(table.contains("p99.9") && table.matches("<td class=\"bad\"").count() == 1, "{table}");
+    follow_figures(&page);
+    let terminal = crate::terminal::summary_within(&run, None, 100);
+    assert!(terminal.lines().any(|line| line.starts_with("  nats") && line.contains("✗ ")), "{terminal}");
+}
+
+#[test]
+fn a_comparison_marks_and_draws_the_limit() {
+    let (before, none) = (sample::run().0, Histograms::default());
+    let mut after = before.clone();
+    add_gate(&mut after, "nats.steady-10k.p99 < 100us", None);
+    let page = html_runs(&[(&before, &none), (&after, &none)]).unwrap();
+    assert_eq!(page.matches("<td class=\"left bad\">").count(), 1);
+    assert!(page.contains("limit 100 µs for nats</text>"));
+}

@@ -25,7 +25,9 @@ fn acknowledgements_alone_do_not_win() {
     }
     summarize(&mut run);
     let page = page(&mut run);
-    assert!(page.contains("nats has the highest throughput: 61,800") && page.contains("△ consumer lag grew"));
+    assert!(
+        page.contains("nats has the highest throughput: 61,800") && page.contains("△ consumers fell behind")
+    );
     assert_eq!(page.matches("The consumers of kafka fell behind in saturation: they got 17 % of").count(), 1);
 
     // Acknowledgements that come after their phase are not in its rate.
