@@ -3,7 +3,11 @@
 
 use queuebench_model::{Metric, Verdict, condition::Operator};
 
-use super::{Concluded, LimitOutcome, PhaseMetric, Subject, figures::Figures, gate::Gate};
+use super::{
+    Concluded, LimitOutcome, PhaseMetric, Subject,
+    figures::Figures,
+    gate::{Gate, Slo},
+};
 
 /// One limit on one subject in one phase.
 struct UserLimit {
@@ -127,6 +131,7 @@ impl Concluded {
 
     fn user_limits(&self, subject: &Subject) -> Vec<UserLimit> {
         let mut all = self.limits_of_objective(subject);
+        all.extend(self.limits_of_search(subject));
         for verdict in self.gates().iter().filter(|verdict| verdict.result.subject == subject.name) {
             let result = &verdict.result;
             if let (Ok(gate), Ok(metric), Some(value)) =
@@ -141,6 +146,21 @@ impl Concluded {
                     failure,
                     is_unmet: matches!(verdict.outcome, LimitOutcome::Failed | LimitOutcome::Inconclusive),
                 });
+            }
+        }
+        all
+    }
+
+    /// The trials of a search ran at a rate that met them, so these have not failed.
+    fn limits_of_search(&self, subject: &Subject) -> Vec<UserLimit> {
+        let mut all = Vec::new();
+        for slo in
+            self.capacity.iter().flat_map(|search| &search.slo).filter_map(|text| text.parse::<Slo>().ok())
+        {
+            let metric = Figures::new(&self.run, subject.measured()).meaning(slo.metric());
+            let (operator, value) = (slo.operator(), slo.limit());
+            for phase in self.measured_phases() {
+                all.push(UserLimit { phase, metric, operator, value, failure: None, is_unmet: false });
             }
         }
         all

@@ -108,9 +108,9 @@ impl History {
 pub(crate) fn verdict(rows: &[Row]) -> String {
     let mut text = String::new();
     for Sentence { before, run, after } in sentences(rows, Path::new("")) {
-        text.extend(["\n".to_owned(), before, run.map(|run| run.label).unwrap_or_default(), after]);
+        text.extend([before, run.map(|run| run.label).unwrap_or_default(), after + "\n"]);
     }
-    text + "\n"
+    text
 }
 
 /// The lasting changes with the latest first, then what may hide one, and else that there is none.
