@@ -52,7 +52,13 @@ pub fn summarize(run: &mut record::Run) {
 /// Every key metric that both runs measured for the same subject and phase.
 #[cfg(test)]
 pub(crate) fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<conclusion::RunComparison> {
-    concluded(first).compared_with(&concluded(second))
+    let runs = [&concluded(first), &concluded(second)];
+    let mut all = Vec::new();
+    for after in &runs[1].subjects {
+        let Some(before) = runs[1].counterpart(after, runs[0]) else { continue };
+        all.extend(conclusion::RunComparison::all(runs, [before, after]));
+    }
+    all
 }
 
 /// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other.

@@ -10,6 +10,7 @@ pub(crate) mod export;
 pub(crate) mod history;
 pub(crate) mod history_page;
 pub(crate) mod json;
+mod limits;
 pub(crate) mod listings;
 pub(crate) mod omb;
 pub(crate) mod page;

@@ -45,6 +45,15 @@ impl Concluded {
     pub(crate) fn counterpart<'b>(&self, subject: &Subject, baseline: &'b Self) -> Option<&'b Subject> {
         baseline.subject(&counterpart(&self.run, subject.measured(), &baseline.run)?.name)
     }
+
+    /// The first of the `earlier` runs that has a counterpart of the subject: its index, and that counterpart.
+    pub(crate) fn first_counterpart<'b>(
+        &self,
+        subject: &Subject,
+        earlier: &[&'b Self],
+    ) -> Option<(usize, &'b Subject)> {
+        earlier.iter().enumerate().find_map(|(index, run)| Some((index, self.counterpart(subject, run)?)))
+    }
 }
 
 impl Difference {

@@ -7,16 +7,15 @@ use std::sync::Arc;
 use queuebench_model::{self as model, CapacitySearch, Metric, NOISE_THRESHOLD, PacingFacts, Phase};
 
 use super::{
-    Conclusion, Curves, Finding, FindingKind, Group, PhaseMetric, Replay, RunComparison, SubjectConclusion,
-    VerdictTable,
+    Conclusion, Curves, Finding, FindingKind, Group, PhaseMetric, Replay, SubjectConclusion, VerdictTable,
     finding::Breach,
     gate::{GateVerdict, canonical_load},
     groups,
     objective::{Objective, ObjectiveResult},
     ranking::leaders::{Lead, leads},
-    run_comparison,
     statistics::{self, Rule, Scaling, Trends, bootstrap::seed_of},
     summarize,
+    user_limits::UserLimit,
 };
 use crate::{
     record::{Calibration, Comparison, Environment, Verdicts},
@@ -61,6 +60,7 @@ pub(crate) struct Concluded {
     pub(crate) replay: Option<Replay>,
     pub(super) run: Arc<Run>,
     pub(super) table: Arc<VerdictTable>,
+    pub(super) limits: Vec<UserLimit>,
     conclusion: Conclusion,
 }
 
@@ -89,7 +89,7 @@ impl Concluded {
     pub(super) fn with_points(mut run: Run, points: Vec<Conclusion>) -> Self {
         let table = Arc::new(summarize(&mut run));
         let run = Arc::new(run);
-        Self {
+        let mut concluded = Self {
             id: run.id.clone(),
             name: run.name.clone(),
             started_at: run.started_at.clone(),
@@ -115,7 +115,10 @@ impl Concluded {
             conclusion: Conclusion::with_points(&run, &table, points),
             run,
             table,
-        }
+            limits: Vec::new(),
+        };
+        concluded.limits = concluded.find_limits();
+        concluded
     }
 
     pub(crate) fn conclusion(&self) -> &Conclusion {
@@ -261,11 +264,6 @@ impl Concluded {
     /// Who leads by a metric, for each promise that has rivals.
     pub(crate) fn leads(&self, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
         leads(&self.run, &self.table, phase, metric)
-    }
-
-    /// The figures of a later run against those of this one.
-    pub(crate) fn compared_with(&self, later: &Self) -> Vec<RunComparison> {
-        run_comparison::comparisons_across(self, later)
     }
 }
 

@@ -7,7 +7,7 @@
 use queuebench_model::{Interval, KeptUp, Metric, Model, Unit};
 
 use super::{
-    Concluded, DeliveryState, Mark, Origin, Subject,
+    Concluded, DeliveryState, Mark, Origin, RunComparison, Subject,
     gate::{differences_between, of_other_baseline},
     run_comparison::compare_across,
     statistics::is_decided,
@@ -247,7 +247,7 @@ impl<'r> SubjectChanges<'r> {
                     figure.outcome = Outcome::DeliveryInDoubt;
                 }
             }
-            for other in super::run_comparison::of_subject(runs, [before, after]) {
+            for other in RunComparison::all(runs, [before, after]) {
                 let has_backlog =
                     [before, after].iter().any(|side| side.row(&other.phase).grows_with_load(other.metric));
                 let measure = (other.metric, other.phase);

@@ -1,4 +1,4 @@
-//! Compares two runs: matches subjects and phases by name and divides each figure of the second run by the first's.
+//! Compares two runs: matches phases by name and divides each figure of the second run by the first's.
 //!
 //! Rounds of different runs share no disturbances, so they are not paired.
 
@@ -14,7 +14,7 @@ use crate::record::ComparisonVerdict;
 /// A figure of one subject in two runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RunComparison {
-    /// The subject's name in both runs.
+    /// The subject's name in the first run.
     pub subject: String,
     /// The phase's name in both runs.
     pub phase: String,
@@ -33,21 +33,12 @@ pub struct RunComparison {
     pub verdict: ComparisonVerdict,
 }
 
-pub(super) fn comparisons_across(first: &Concluded, second: &Concluded) -> Vec<RunComparison> {
-    let mut found = Vec::new();
-    for phase in shared_phases([first, second]) {
-        for a in &first.subjects {
-            let Some(b) = second.subject(&a.name) else { continue };
-            found.extend(in_phase([first, second], [a, b], &phase, &KEY_METRICS));
-        }
+impl RunComparison {
+    /// The key metrics of one subject, which may have another name in each run, and its tail.
+    pub(crate) fn all(runs: [&Concluded; 2], sides: [&Subject; 2]) -> Vec<Self> {
+        let metrics = [&[Metric::EndToEndP99][..], &KEY_METRICS].concat();
+        shared_phases(runs).iter().flat_map(|phase| in_phase(runs, sides, phase, &metrics)).collect()
     }
-    found
-}
-
-/// The same for one subject, which may have another name in each run, and with its tail.
-pub(super) fn of_subject(runs: [&Concluded; 2], sides: [&Subject; 2]) -> Vec<RunComparison> {
-    let metrics = [&[Metric::EndToEndP99][..], &KEY_METRICS].concat();
-    shared_phases(runs).iter().flat_map(|phase| in_phase(runs, sides, phase, &metrics)).collect()
 }
 
 fn shared_phases(runs: [&Concluded; 2]) -> Vec<String> {

@@ -1,16 +1,26 @@
 //! The limits that the user has set on single figures, by gates or by an objective. Tables mark what missed them, and
 //! charts draw them. Whether a limit failed is decided in [`limit`](super::limit).
 
-use queuebench_model::{Metric, Verdict, condition::Operator};
+use queuebench_model::{
+    Metric, Verdict,
+    condition::{LedgerCount, Operator},
+};
 
 use super::{
     Concluded, LimitOutcome, PhaseMetric, Subject,
+    faults::FaultResult,
     figures::Figures,
     gate::{Gate, Slo},
 };
+use crate::text::distinct;
+
+/// A chart draws at most so many limits of a metric. A gate against a baseline gives each subject its own.
+const DRAWN_MAX: usize = 5;
 
 /// One limit on one subject in one phase.
-struct UserLimit {
+#[derive(Debug)]
+pub(super) struct UserLimit {
+    subject: String,
     phase: String,
     metric: Metric,
     operator: Operator,
@@ -21,13 +31,30 @@ struct UserLimit {
     is_unmet: bool,
 }
 
-/// The line that a chart draws for the limits on a metric.
+/// A line that a chart draws.
+#[derive(Clone)]
 pub(crate) struct DrawnLimit {
+    pub(crate) metric: Metric,
     pub(crate) value: f64,
     /// The subjects that have it. Empty if all do.
     pub(crate) subjects: Vec<String>,
-    /// Its phase, if another one has another limit.
+    /// Its phase, if the chart also shows others, which do not have it.
     pub(crate) phase: Option<String>,
+}
+
+impl DrawnLimit {
+    pub(crate) fn for_all(metric: Metric, value: f64) -> Self {
+        Self { metric, value, subjects: Vec::new(), phase: None }
+    }
+
+    /// For a chart of this subject alone. `None` if it does not have the limit.
+    pub(crate) fn of_subject(&self, name: &str) -> Option<Self> {
+        if self.subjects.is_empty() || self.subjects.iter().any(|holder| holder == name) {
+            Some(Self { subjects: Vec::new(), ..self.clone() })
+        } else {
+            None
+        }
+    }
 }
 
 /// How a subject's median did against its limits.
@@ -55,7 +82,7 @@ impl Concluded {
         if median.is_some_and(|median| self.misses_limit(subject, phase, metric, median)) {
             return Mark::Missed;
         }
-        let failure = self.limits_on(subject, phase, metric).find_map(|limit| limit.failure);
+        let failure = self.limits_on(subject, phase, metric).find_map(|limit| limit.failure.clone());
         failure.map_or(Mark::None, Mark::MissedElsewhere)
     }
 
@@ -66,35 +93,72 @@ impl Concluded {
         figure.is_some_and(|figure| self.misses_limit(subject, &hold.trend.phase, metric, figure))
     }
 
-    /// The strictest limit on this metric, in one phase or in all.
-    pub(crate) fn drawn_limit(&self, phase: Option<&str>, metric: Metric) -> Option<DrawnLimit> {
-        let of_subject = |subject: &Subject| {
-            let mut limits = self.user_limits(subject);
-            limits.retain(|limit| limit.metric == metric && phase.is_none_or(|phase| limit.phase == phase));
-            limits.retain(|limit| limit.value.is_finite() && limit.value > 0.0);
-            limits
-        };
-        let limits = Vec::from_iter(self.subjects.iter().map(of_subject));
-        let strictest = limits.iter().flatten().reduce(|known, next| {
-            if next.value != known.value && known.operator.holds(next.value, known.value) {
-                next
-            } else {
-                known
-            }
-        })?;
-        let is_same = |limit: &UserLimit| limit.value == strictest.value;
-        let holders = self.subjects.iter().zip(&limits).filter(|(_, own)| own.iter().any(is_same));
-        let mut subjects = Vec::from_iter(holders.map(|(subject, _)| subject.name.clone()));
-        if subjects.len() == self.subjects.len() {
-            subjects.clear();
-        }
-        let phases_differ =
-            limits.iter().flatten().any(|limit| limit.phase != strictest.phase && !is_same(limit));
-        Some(DrawnLimit {
-            value: strictest.value,
-            subjects,
-            phase: phases_differ.then(|| strictest.phase.clone()),
+    /// Whether a figure of one fault is beyond a limit that the subject has not met, in the phase in which it began.
+    pub(crate) fn fault_misses_limit(
+        &self,
+        subject: &Subject,
+        fault: &FaultResult,
+        metric: Metric,
+        figure: f64,
+    ) -> bool {
+        let mut phases = subject.trials.iter().flat_map(|trial| &trial.phases);
+        let phase = phases.find(|phase| (phase.start_s..phase.end_s).contains(&fault.start_s));
+        phase.is_some_and(|phase| self.misses_limit(subject, &phase.name, metric, figure))
+    }
+
+    /// Whether the subject's largest backlog or lag of all phases is beyond a limit that it has not met.
+    pub(crate) fn lag_misses_limit(&self, subject: &Subject) -> bool {
+        self.measured_phases().iter().any(|phase| self.mark(subject, phase, Metric::Lag) == Mark::Missed)
+    }
+
+    /// Whether a gate on this count of the subject's ledger has failed.
+    pub(crate) fn count_misses_limit(&self, subject: &Subject, count: LedgerCount) -> bool {
+        self.gates().iter().any(|verdict| {
+            let result = &verdict.result;
+            result.subject == subject.name
+                && result.metric == count.key()
+                && verdict.outcome == LimitOutcome::Failed
         })
+    }
+
+    /// Each subject's strictest limit on this metric, in one phase or in all. Those that were missed come first.
+    pub(crate) fn drawn_limits(&self, phase: Option<&str>, metric: Metric) -> Vec<DrawnLimit> {
+        let mut candidates = Vec::from_iter(self.limits.iter().filter(|limit| limit.metric == metric));
+        candidates.retain(|limit| phase.is_none_or(|phase| limit.phase == phase));
+        candidates.retain(|limit| limit.value.is_finite() && limit.value > 0.0);
+
+        let mut strictest: Vec<&UserLimit> = Vec::new();
+        for &limit in &candidates {
+            match strictest.iter_mut().find(|known| known.subject == limit.subject) {
+                Some(known)
+                    if limit.value != known.value && known.operator.holds(limit.value, known.value) =>
+                {
+                    *known = limit
+                }
+                Some(_) => {}
+                None => strictest.push(limit),
+            }
+        }
+        strictest.sort_by_key(|limit| !limit.is_unmet);
+
+        let shows_several_phases = phase.is_none() && self.measured_phases().len() > 1;
+        let mut drawn: Vec<DrawnLimit> = Vec::new();
+        for &UserLimit { value, .. } in strictest {
+            if drawn.len() == DRAWN_MAX || drawn.iter().any(|known| known.value == value) {
+                continue;
+            }
+            let alike = || candidates.iter().filter(|limit| limit.value == value);
+            let mut line = DrawnLimit::for_all(metric, value);
+            let holders = distinct(alike().map(|limit| &limit.subject));
+            if holders.len() < self.subjects.len() {
+                line.subjects = holders.into_iter().map(str::to_owned).collect();
+            }
+            if shows_several_phases && let [only] = distinct(alike().map(|limit| &limit.phase))[..] {
+                line.phase = Some(only.to_owned());
+            }
+            drawn.push(line);
+        }
+        drawn
     }
 
     pub(crate) fn has_limit(&self, subject: &Subject, phase: &str, metric: Metric) -> bool {
@@ -115,8 +179,8 @@ impl Concluded {
     /// Each metric that has a limit, once for each of its phases.
     pub(crate) fn limited_metrics(&self) -> Vec<PhaseMetric> {
         let mut all = Vec::new();
-        for limit in self.subjects.iter().flat_map(|subject| self.user_limits(subject)) {
-            let measure = (limit.metric, limit.phase);
+        for limit in &self.limits {
+            let measure = (limit.metric, limit.phase.clone());
             if !all.contains(&measure) {
                 all.push(measure);
             }
@@ -124,14 +188,23 @@ impl Concluded {
         all
     }
 
-    fn limits_on(&self, subject: &Subject, phase: &str, metric: Metric) -> impl Iterator<Item = UserLimit> {
-        let all = self.user_limits(subject).into_iter();
-        all.filter(move |limit| limit.phase == phase && limit.metric == metric)
+    fn limits_on(&self, subject: &Subject, phase: &str, metric: Metric) -> impl Iterator<Item = &UserLimit> {
+        let of_subject = self.limits.iter().filter(|limit| limit.subject == subject.name);
+        of_subject.filter(move |limit| limit.phase == phase && limit.metric == metric)
     }
 
-    fn user_limits(&self, subject: &Subject) -> Vec<UserLimit> {
-        let mut all = self.limits_of_objective(subject);
-        all.extend(self.limits_of_search(subject));
+    pub(super) fn find_limits(&self) -> Vec<UserLimit> {
+        let mut all = Vec::new();
+        for subject in &self.subjects {
+            all.extend(self.limits_of_objective(subject));
+            all.extend(self.limits_of_search(subject));
+            all.extend(self.limits_of_gates(subject));
+        }
+        all
+    }
+
+    fn limits_of_gates(&self, subject: &Subject) -> Vec<UserLimit> {
+        let mut all = Vec::new();
         for verdict in self.gates().iter().filter(|verdict| verdict.result.subject == subject.name) {
             let result = &verdict.result;
             if let (Ok(gate), Ok(metric), Some(value)) =
@@ -139,6 +212,7 @@ impl Concluded {
             {
                 let failure = (verdict.outcome == LimitOutcome::Failed).then(|| verdict.figure.clone());
                 all.push(UserLimit {
+                    subject: subject.name.clone(),
                     phase: result.phase.clone(),
                     metric,
                     operator: gate.operator(),
@@ -160,7 +234,15 @@ impl Concluded {
             let metric = Figures::new(&self.run, subject.measured()).meaning(slo.metric());
             let (operator, value) = (slo.operator(), slo.limit());
             for phase in self.measured_phases() {
-                all.push(UserLimit { phase, metric, operator, value, failure: None, is_unmet: false });
+                all.push(UserLimit {
+                    subject: subject.name.clone(),
+                    phase,
+                    metric,
+                    operator,
+                    value,
+                    failure: None,
+                    is_unmet: false,
+                });
             }
         }
         all
@@ -191,9 +273,21 @@ impl Concluded {
                 ];
                 let miss =
                     readings.into_iter().flatten().find(|reading| !operator.may_hold(reading.range, value));
-                let failure = miss.filter(|_| judgement.verdict == Verdict::Missed);
-                let failure = failure.map(|reading| reading.words(Some(metric.unit())));
-                all.push(UserLimit { phase, metric, operator, value, is_unmet: failure.is_some(), failure });
+                let failure = match miss {
+                    Some(reading) if judgement.verdict == Verdict::Missed => {
+                        Some(reading.words(Some(metric.unit())))
+                    }
+                    _ => None,
+                };
+                all.push(UserLimit {
+                    subject: subject.name.clone(),
+                    phase,
+                    metric,
+                    operator,
+                    value,
+                    is_unmet: failure.is_some(),
+                    failure,
+                });
             }
         }
         all

@@ -68,9 +68,10 @@ fn is_of_profile(run: &Concluded, gate: &str) -> bool {
 /// Returns the command with the gates that the record has now, as far as they need no baseline.
 fn with_present_gates(run: &Concluded, command: &str) -> String {
     // A sweep's own record has no gates, and none can be added to it.
-    let Some(words) = shlex::split(command).filter(|_| !run.subjects.is_empty()) else {
+    if run.subjects.is_empty() {
         return command.to_owned();
-    };
+    }
+    let Some(words) = shlex::split(command) else { return command.to_owned() };
     let mut asked = Vec::from_iter(run.asked_gates());
     asked.retain(|asked| asked.gate.parse::<Gate>().is_ok_and(|gate| !gate.needs_baseline()));
     let is_strict = asked.iter().any(|asked| asked.strict);
@@ -91,7 +92,9 @@ fn with_present_gates(run: &Concluded, command: &str) -> String {
         return command.to_owned();
     }
     others.extend(asked.iter().flat_map(|asked| ["--gate", &asked.gate]));
-    others.extend(adds_strict.then_some("--strict"));
+    if adds_strict {
+        others.push("--strict");
+    }
     shlex::try_join(others).unwrap_or_else(|_| command.to_owned())
 }
 

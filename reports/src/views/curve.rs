@@ -2,7 +2,7 @@
 
 use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
-    chart::{Chart, LoadCurve, LoadLine, LoadPoint, Plot, Width},
+    chart::{Chart, Limit, LoadCurve, LoadLine, LoadPoint, Plot, Width},
     export::csv::CurveRow,
 };
 
@@ -35,13 +35,7 @@ pub(super) fn metric(counted: Counted) -> Metric {
     }
 }
 
-pub(super) fn chart(
-    id: &str,
-    title: &str,
-    curves: &Curves,
-    limit_us: Option<f64>,
-    palette: &Palette,
-) -> Chart {
+pub(super) fn chart(id: &str, title: &str, curves: &Curves, limits: Vec<Limit>, palette: &Palette) -> Chart {
     let line = |subject: &SubjectCurve| LoadLine {
         name: subject.name.clone(),
         ink: palette.ink(&subject.name),
@@ -50,7 +44,7 @@ pub(super) fn chart(
     let plot = LoadCurve {
         lines: curves.subjects.iter().map(line).collect(),
         own_delay_us: curves.own_delay_us(),
-        limit_us,
+        limits,
         rate_title: format!("{} offered per second", curves.counted.many()),
         legend: ["kept up", "fell behind"],
     };

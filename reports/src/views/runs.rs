@@ -1,39 +1,30 @@
 //! The page of several runs side by side, each system compared with the first run that has it.
 
-use indexmap::IndexSet;
-use queuebench_model::{Interval, Metric};
-use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Ink, LoadCurve, Plot, Width};
+use queuebench_model::Metric;
 use queuebench_outputs::summary::Summary;
 use serde::Serialize;
 
 use super::{
     change_table::{ColouredTable, OnPage, coloured, compared_metrics},
     page::{Notes, notes},
-    sections::{percentile_points, rarest},
     tables,
 };
 use crate::{
-    conclusion::{Concluded, DrawnLimit, RunComparison},
-    histograms::{Histograms, Kind},
-    text::{Figure, Scale, count, distinct, ratio},
-    views::{
-        chart::{Section, estimate, section, tick_of},
-        curve,
-        palette::Palette,
-    },
+    conclusion::{Concluded, Mark, RunComparison, Subject},
+    histograms::Histograms,
+    text::{Figure, Scale, distinct, ratio},
+    views::{chart::Section, palette::Palette},
     words::{
         answer::short_noun,
-        marks::limit_label,
+        marks::other_miss,
         run_comparison::{Comparison, LETTERS},
         summary_table::State,
     },
 };
 use differences::differences;
 
+mod charts;
 mod differences;
-
-/// Opacity of the first run's curves; that of the last is 1.
-const PALEST: f64 = 0.45;
 
 /// The most runs that a page holds.
 pub const RUNS_MAX: usize = LETTERS.len();
@@ -70,11 +61,19 @@ struct Row {
     place: u8,
     metric: String,
     unit: &'static str,
-    first: Figure,
-    second: Figure,
+    cells: [Cell; 2],
     ratio: String,
     interval: Option<String>,
     state: State,
+}
+
+#[derive(Debug, Serialize)]
+struct Cell {
+    figure: Figure,
+    /// Whether it missed a limit of its run.
+    is_missed: bool,
+    /// The figure that missed one in its place, like `3.01 s in trial 2`.
+    other_miss: Option<String>,
 }
 
 /// A run under its letter.
@@ -85,21 +84,58 @@ struct LabelledRun<'r> {
     histograms: &'r Histograms,
 }
 
-/// An earlier and a later run, and the figures of the systems that the earlier one is the first to have.
-type Compared<'r> = ([LabelledRun<'r>; 2], Vec<RunComparison>);
+/// An earlier and a later run, and the systems that the earlier one is the first to have.
+struct Pair<'r> {
+    runs: [LabelledRun<'r>; 2],
+    /// Each system in both runs, with its figures.
+    subjects: Vec<([&'r Subject; 2], Vec<RunComparison>)>,
+}
 
-fn compared<'r>(runs: &[LabelledRun<'r>]) -> Vec<Compared<'r>> {
+fn pairs<'r>(runs: &[LabelledRun<'r>]) -> Vec<Pair<'r>> {
+    let concluded = Vec::from_iter(runs.iter().map(|one| one.run));
     let mut all = Vec::new();
     for (index, later) in runs.iter().enumerate() {
         for (earlier_index, earlier) in runs[..index].iter().enumerate() {
-            let mut found = earlier.run.compared_with(later.run);
-            found.retain(|one| {
-                runs[..earlier_index].iter().all(|other| other.run.subject(&one.subject).is_none())
-            });
-            all.push(([*earlier, *later], found));
+            let mut subjects = Vec::new();
+            for subject in &later.run.subjects {
+                if let Some((first_index, before)) = later.run.first_counterpart(subject, &concluded[..index])
+                    && first_index == earlier_index
+                {
+                    let sides = [before, subject];
+                    let mut figures = RunComparison::all([earlier.run, later.run], sides);
+                    figures.sort_by_key(|figure| Metric::all().position(|metric| metric == figure.metric));
+                    subjects.push((sides, figures));
+                }
+            }
+            all.push(Pair { runs: [*earlier, *later], subjects });
         }
     }
     all
+}
+
+impl Pair<'_> {
+    fn figures(&self) -> impl Iterator<Item = &RunComparison> {
+        self.subjects.iter().flat_map(|(_, figures)| figures)
+    }
+
+    /// `None` if the two share no figure in this phase.
+    fn table(&self, phase: &str, names_runs: bool, palette: &Palette) -> Option<PhaseTable> {
+        let runs = self.runs.map(|one| one.run);
+        let mut rows = Vec::new();
+        for (sides, figures) in &self.subjects {
+            let of_phase = figures.iter().filter(|figure| figure.phase == phase);
+            rows.extend(of_phase.map(|figure| row(runs, *sides, figure, palette)));
+        }
+        if rows.is_empty() {
+            return None;
+        }
+        let letters = self.runs.map(|one| one.letter);
+        let mut phase = format!("{phase}: {}", runs[0].load_of(phase));
+        if names_runs {
+            phase += &format!(", {} against {}", letters[1], letters[0]);
+        }
+        Some(PhaseTable { phase, letters, rows })
+    }
 }
 
 impl Page {
@@ -109,22 +145,11 @@ impl Page {
         let runs: Vec<LabelledRun<'_>> =
             letters.map(|(letter, (run, histograms))| LabelledRun { letter, run, histograms }).collect();
         let palette = Palette::for_runs(runs.iter().map(|one| one.run));
-        let compared = compared(&runs);
-        let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
+        let pairs = pairs(&runs);
+        let phases = distinct(pairs.iter().flat_map(Pair::figures).map(|figure| &figure.phase));
         let mut tables = Vec::new();
         for phase in &phases {
-            for (pair, found) in &compared {
-                let of_phase = found.iter().filter(|c| c.phase == *phase);
-                let rows: Vec<Row> = of_phase.map(|c| row(pair.map(|one| one.run), c, &palette)).collect();
-                if !rows.is_empty() {
-                    let letters = pair.map(|one| one.letter);
-                    let mut phase = format!("{phase}: {}", pair[0].run.load_of(phase));
-                    if runs.len() > 2 {
-                        phase.push_str(&format!(", {} against {}", letters[1], letters[0]));
-                    }
-                    tables.push(PhaseTable { phase, letters, rows });
-                }
-            }
+            tables.extend(pairs.iter().filter_map(|pair| pair.table(phase, runs.len() > 2, &palette)));
         }
         let Comparison { summary, tables: change_tables } =
             Comparison::of_runs(&Vec::from_iter(runs.iter().map(|one| one.run)));
@@ -140,207 +165,41 @@ impl Page {
             notes: notes(&summary.notes),
             summary,
             change_tables: coloured(change_tables, &on_page, &palette),
-            curves: curves(&runs, &palette),
+            curves: charts::curves(&runs, &palette),
             differences: differences(&runs),
             tables,
-            sections: sections(&runs, &compared, &phases, &palette),
+            sections: charts::sections(&runs, &pairs, &phases, &palette),
             records,
         }
     }
 }
 
-/// The words that stand in place of a ratio, if the subject fell behind in either run.
-fn backlog(pair: [&Concluded; 2], comparison: &RunComparison) -> Option<&'static str> {
-    let RunComparison { subject, phase, metric, .. } = comparison;
-    let is_behind =
-        |run: &Concluded| run.subject(subject).is_some_and(|found| found.row(phase).grows_with_load(*metric));
-    match pair.map(is_behind) {
-        [false, false] => None,
-        [true, false] => Some("no longer falls behind"),
-        [false, true] => Some("now falls behind"),
-        [true, true] => Some("falls behind in both"),
-    }
-}
-
-fn row(pair: [&Concluded; 2], comparison: &RunComparison, palette: &Palette) -> Row {
-    let backlog = backlog(pair, comparison);
-    let medians = [comparison.first.median, comparison.second.median];
-    let scale = Scale::for_values(comparison.metric.unit(), medians);
+fn row(runs: [&Concluded; 2], sides: [&Subject; 2], comparison: &RunComparison, palette: &Palette) -> Row {
+    let RunComparison { ref phase, metric, first, second, .. } = *comparison;
+    let scale = Scale::for_values(metric.unit(), [first.median, second.median]);
+    let cell = |at: usize, figure| Cell {
+        figure: scale.figure(&figure),
+        is_missed: runs[at].mark(sides[at], phase, metric) == Mark::Missed,
+        other_miss: other_miss(runs[at], sides[at], phase, metric),
+    };
+    // A latency that grows with a backlog has no ratio.
+    let (ratio, interval) = match sides.map(|side| side.row(phase).grows_with_load(metric)) {
+        [false, false] => (ratio::against(comparison.ratio), comparison.ci95.map(ratio::between)),
+        [true, false] => ("no longer falls behind".to_owned(), None),
+        [false, true] => ("now falls behind".to_owned(), None),
+        [true, true] => ("falls behind in both".to_owned(), None),
+    };
     Row {
-        subject: comparison.subject.clone(),
-        place: palette.place(&comparison.subject),
-        metric: match comparison.metric {
-            metric @ (Metric::Throughput | Metric::Received) => short_noun(metric, pair[1].counted),
-            metric => metric.title().into_owned(),
+        subject: sides[1].name.clone(),
+        place: palette.place(&sides[1].name),
+        metric: match metric {
+            Metric::Throughput | Metric::Received => short_noun(metric, runs[1].counted),
+            _ => metric.title().into_owned(),
         },
         unit: scale.word,
-        first: scale.figure(&comparison.first),
-        second: scale.figure(&comparison.second),
-        ratio: backlog.map_or_else(|| ratio::against(comparison.ratio), str::to_owned),
-        interval: comparison.ci95.filter(|_| backlog.is_none()).map(ratio::between),
+        cells: [cell(0, first), cell(1, second)],
+        ratio,
+        interval,
         state: tables::comparison_state(comparison.verdict, comparison.ci95),
     }
-}
-
-/// `None` if no run has a curve.
-fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
-    let mut joined: Option<Chart> = None;
-    for LabelledRun { letter, run, .. } in runs.iter().rev() {
-        let Some(curves) = run.curves() else { continue };
-        let limit_us = run.drawn_limit(None, curve::metric(run.counted)).map(|limit| limit.value);
-        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, limit_us, palette).with_caption("");
-        let Plot::LoadCurve(LoadCurve { lines, .. }) = &mut chart.plot else { continue };
-        for line in lines.iter_mut() {
-            if joined.is_some() {
-                line.ink = Ink::Earlier(palette.place(&line.name));
-            }
-            line.name = format!("{} {letter}", line.name);
-            for heading in line.points.iter_mut().filter_map(|point| point.hint.first_mut()) {
-                *heading = format!("{letter}: {heading}");
-            }
-        }
-        for row in &mut chart.table.rows {
-            row[0] = format!("{} {letter}", row[0]);
-        }
-        if let Some(Chart { plot: Plot::LoadCurve(later), table, .. }) = &mut joined {
-            later.lines.splice(0..0, lines.drain(..));
-            table.rows.splice(0..0, chart.table.rows);
-        } else {
-            joined = Some(chart);
-        }
-    }
-    let text = "Earlier runs are pale. Further right and lower is better.";
-    section("curve", curve::TITLE, text, "one", Vec::from_iter(joined))
-}
-
-fn sections(
-    runs: &[LabelledRun<'_>],
-    compared: &[Compared<'_>],
-    phases: &[&str],
-    palette: &Palette,
-) -> Vec<Section> {
-    let by_phase = |id, metric| {
-        let of_phase = |(index, phase): (usize, &&str)| {
-            let mut all = compared.iter().flat_map(|(_, found)| found);
-            let is_compared = all.any(|one| one.phase == *phase && one.metric == metric);
-            dots_of(&format!("chart-{id}-{index}"), phase, metric, runs, palette).filter(|_| is_compared)
-        };
-        phases.iter().enumerate().filter_map(of_phase).collect()
-    };
-    let mut limited =
-        Vec::from_iter(IndexSet::<_>::from_iter(runs.iter().flat_map(|one| one.run.limited_metrics())));
-    limited.retain(|(metric, _)| {
-        metric.is_latency() && ![Metric::EndToEndP95, Metric::ResponseP95].contains(metric)
-    });
-    let charts = limited.iter().enumerate().filter_map(|(index, (metric, phase))| {
-        let chart = dots_of(&format!("chart-limited-{index}"), phase, *metric, runs, palette)?;
-        Some(chart.with_caption(&format!("{}, {phase}", metric.title())))
-    });
-    let text = "Each system in every run, against the latest limit. Lower is better.";
-    let limited = section("limited", "Latencies with a limit", text, "three", charts.collect());
-    let text = "Each system in every run, with intervals over trials. Lower is better.";
-    let end_to_end =
-        section("end-to-end", "End to end, p95", text, "three", by_phase("end-to-end", Metric::EndToEndP95));
-    let response =
-        section("response", "Response time, p95", text, "three", by_phase("response", Metric::ResponseP95));
-    let text = "Acknowledged per second. Higher is better.";
-    let throughput =
-        section("throughput", "Throughput", text, "three", by_phase("throughput", Metric::Throughput));
-    let text = "What the service finished per second. Higher is better.";
-    let finished = section("finished", "Throughput", text, "three", by_phase("finished", Metric::Received));
-    let charts =
-        phases.iter().enumerate().filter_map(|(index, phase)| percentiles_of(index, phase, runs, palette));
-    let text = "All trials of a run together; later runs have stronger colours. Lower is better.";
-    let percentiles = section("percentiles", "By percentile", text, "one", charts.collect());
-    [limited, end_to_end, response, throughput, finished, percentiles].into_iter().flatten().collect()
-}
-
-/// That of the latest run that has one.
-fn latest_limit(runs: &[LabelledRun<'_>], phase: &str, metric: Metric) -> Option<DrawnLimit> {
-    runs.iter().rev().find_map(|one| one.run.drawn_limit(Some(phase), metric))
-}
-
-/// `None` if no run has the figure.
-fn dots_of(
-    id: &str,
-    phase: &str,
-    metric: Metric,
-    runs: &[LabelledRun<'_>],
-    palette: &Palette,
-) -> Option<Chart> {
-    let mut figures = Vec::new();
-    for subject in distinct(runs.iter().flat_map(|one| &one.run.subjects).map(|subject| &subject.name)) {
-        let in_run = |one: &LabelledRun<'_>| {
-            Some((subject, one.letter, one.run.subject(subject)?.figure(phase, metric)?))
-        };
-        figures.extend(runs.iter().filter_map(in_run));
-    }
-    if figures.is_empty() {
-        return None;
-    }
-    let scale = Scale::for_values(metric.unit(), figures.iter().map(|(.., interval)| interval.median));
-    let row = |(subject, letter, interval): (&str, &str, Interval)| Dot {
-        name: format!("{subject} {letter}"),
-        ink: palette.ink(subject),
-        text: scale.labelled(&interval),
-        interval: Some(estimate(interval)),
-    };
-    let rows = Vec::from_iter(figures.into_iter().map(row));
-    let title = format!("{}, {phase}, run by run", metric.title());
-    let description = "A dot for each system and run, with its interval.";
-    let cells: Vec<_> = rows.iter().map(|row| vec![row.name.clone(), row.text.clone()]).collect();
-    let mut dots = Dots::new(rows, tick_of(metric.unit()));
-    if let Some(limit) = latest_limit(runs, phase, metric) {
-        dots.draw_limit(limit.value, limit_label(&limit, metric));
-    }
-    let chart = Chart::new(id, &title, description, Plot::Dots(dots));
-    Some(chart.with_caption(phase).with_data(&["System and run", "Median"], cells))
-}
-
-fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Chart> {
-    let mut curves = Vec::new();
-    let mut rows = Vec::new();
-    let mut highest = 0.0_f64;
-    let step = (1.0 - PALEST) / (runs.len() - 1).max(1) as f64;
-    let mut opacity = PALEST;
-    let is_end_to_end =
-        |run: &Concluded| run.kind.is_behind_broker || run.latency_metric(phase) == Metric::EndToEndP95;
-    let (kind, metric, latency) = match runs.iter().all(|one| is_end_to_end(one.run)) {
-        true => (Kind::EndToEnd, Metric::EndToEndP95, "End-to-end latency"),
-        false => (Kind::Response, Metric::ResponseP95, "Response time"),
-    };
-    for LabelledRun { letter, run, histograms } in runs {
-        for subject in &run.subjects {
-            let Some(merged) = histograms.merged(&subject.name, phase, kind) else { continue };
-            let rarest = rarest(merged.len());
-            highest = highest.max(rarest);
-            let failed = subject.failed_count(phase, metric, |_| true);
-            let served_share = merged.len() as f64 / (merged.len() + failed).max(1) as f64;
-            let points = percentile_points(&merged, served_share, rarest);
-            let name = format!("{} {letter}", subject.name);
-            rows.push(vec![name.clone(), count(merged.len())]);
-            let ink = palette.ink(&subject.name);
-            curves.push(Curve { opacity, ..Curve::new(name, ink, points) });
-        }
-        opacity += step;
-    }
-    if curves.is_empty() {
-        return None;
-    }
-    let title = format!("{latency} by percentile, {phase}, run by run");
-    let id = format!("chart-percentiles-{index}");
-    let description = "A curve for each system and run.";
-    let mut limited = runs.iter().rev().flat_map(|one| one.run.limited_metrics());
-    let limit = limited.find_map(|(limited, _)| {
-        let is_shown = limited.quantile().is_some() && limited.is_end_to_end() == metric.is_end_to_end();
-        let limit = latest_limit(runs, phase, limited).filter(|_| is_shown)?;
-        Some((limit.value, format!("{}: {}", limited.title(), limit_label(&limit, limited))))
-    });
-    let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest }).with_limit(limit);
-    Some(
-        chart
-            .with_caption(&format!("{latency}, {phase}"))
-            .with_widths(Width::BOTH)
-            .with_data(&["System and run", "Samples"], rows),
-    )
 }

@@ -2,8 +2,8 @@
 
 use queuebench_model::{Interval, Metric, Model, NOISE_THRESHOLD, Unit};
 use queuebench_outputs::{
-    axis::{Axis, latency_tick},
-    chart::{Chart, Dot, Dots, Ink, Plot},
+    axis::Axis,
+    chart::{Chart, Dot, Dots, Ink, Limit, Plot},
 };
 
 use crate::{
@@ -13,11 +13,10 @@ use crate::{
     text::{self, and, bounds, capitalized, count, or_dash, plural},
     views::{
         chart::{Section, estimate, extent, section, tick_of},
-        curve,
+        curve, limits,
         palette::Palette,
     },
-    words::marks,
-    words::{columns::work_words, load::column_scale},
+    words::{columns::work_words, load::column_scale, marks::marked_median},
 };
 
 mod capacity;
@@ -100,6 +99,10 @@ fn p95_metric(is_end_to_end: bool) -> Metric {
     if is_end_to_end { Metric::EndToEndP95 } else { Metric::ResponseP95 }
 }
 
+fn rate_metric(is_end_to_end: bool) -> Metric {
+    if is_end_to_end { Metric::Received } else { Metric::Throughput }
+}
+
 struct Sections<'a> {
     run: &'a Concluded,
     histograms: &'a Histograms,
@@ -122,30 +125,6 @@ impl Sections<'_> {
             [] | [_] => String::new(),
             groups => format!(" Compare within one durability class: {}.", groups.join("; ")),
         }
-    }
-
-    /// The line for a chart of this latency, in one phase or in all.
-    fn limit_line(&self, phase: Option<&str>, metric: Metric) -> Option<(f64, String)> {
-        let limit = self.run.drawn_limit(phase, metric)?;
-        Some((limit.value, format!("limit {}{}", latency_tick(limit.value), marks::scope(&limit))))
-    }
-
-    /// The line for a chart that has several percentiles, or stands for them. It names the one that is limited.
-    fn percentile_limit_line(&self, phase: Option<&str>, is_end_to_end: bool) -> Option<(f64, String)> {
-        let mut metrics = Vec::from_iter(self.run.limited_metrics().into_iter().map(|(metric, _)| metric));
-        metrics.retain(|metric| {
-            metric.is_latency()
-                && if is_end_to_end { metric.is_end_to_end() } else { metric.is_response_time() }
-        });
-        let missed = Vec::from_iter(self.run.missed_metrics().into_iter().map(|(metric, _)| metric));
-        metrics.sort_by_key(|metric| {
-            (metric.quantile().is_none(), !missed.contains(metric), metric.quantile() != Some(0.95))
-        });
-        metrics.into_iter().find_map(|metric| {
-            let limit = self.run.drawn_limit(phase, metric)?;
-            let scope = marks::scope(&limit);
-            Some((limit.value, format!("limit of {}{scope}: {}", metric.title(), latency_tick(limit.value))))
-        })
     }
 
     /// Whether the names leave room for four charts in a row.
@@ -182,6 +161,8 @@ impl Sections<'_> {
         let scale = column_scale(self.run, phase, metric);
         let (subjects, headings) = self.grouped();
         subjects.iter().find_map(|subject| subject.figure(phase, metric))?;
+        // Plot bytes in the displayed unit, so that the ticks are round numbers.
+        let factor = if metric.unit() == Unit::Bytes { scale.factor } else { 1.0 };
         let mut rows = Vec::new();
         let mut cells = Vec::new();
         for subject in subjects {
@@ -196,17 +177,13 @@ impl Sections<'_> {
             );
             let bounds = or_dash(interval.and_then(|interval| scale.figure(&interval).interval));
             let trials = interval.map_or(0, |interval| interval.trials).to_string();
-            cells.push(vec![subject.name.clone(), text.clone(), bounds, trials]);
-            // Plot bytes in the displayed unit, so that the ticks are round numbers.
-            let factor = if metric.unit() == Unit::Bytes { scale.factor } else { 1.0 };
+            let median = marked_median(text.clone(), self.run, subject, phase, metric);
+            cells.push(vec![subject.name.clone(), median, bounds, trials]);
             rows.push(self.dot(subject, interval, factor, text));
         }
-        let mut dots = Dots { headings, ..Dots::new(rows, tick_of(metric.unit())) };
+        let limits = Limit::in_unit(&limits::lines(self.run, Some(phase), metric), factor);
+        let mut dots = Dots { headings, ..Dots::new(rows, limits, tick_of(metric.unit())) };
         dots.axis = axis.unwrap_or(dots.axis);
-        if let Some(limit) = self.run.drawn_limit(Some(phase), metric) {
-            let plotted = if metric.unit() == Unit::Bytes { limit.value / scale.factor } else { limit.value };
-            dots.draw_limit(plotted, marks::limit_label(&limit, metric));
-        }
         if metric.is_cost() && self.has_short_names() {
             dots.in_a_row = 4;
         }
@@ -230,7 +207,7 @@ impl Sections<'_> {
         });
         let limits = phases
             .iter()
-            .flat_map(|phase| metrics.iter().filter_map(|metric| self.run.drawn_limit(Some(phase), *metric)));
+            .flat_map(|phase| metrics.iter().flat_map(|metric| self.run.drawn_limits(Some(phase), *metric)));
         Axis::for_values(intervals.flat_map(extent).chain(limits.map(|limit| limit.value)))
     }
 
@@ -252,9 +229,8 @@ impl Sections<'_> {
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
         let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
-        let limit_us = self.run.drawn_limit(None, curve::metric(self.run.counted)).map(|limit| limit.value);
-        let chart =
-            curve::chart("chart-curve", curve::TITLE, curves, limit_us, self.palette).with_caption("");
+        let limits = limits::lines(self.run, None, curve::metric(self.run.counted));
+        let chart = curve::chart("chart-curve", curve::TITLE, curves, limits, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])
     }
 
@@ -332,7 +308,9 @@ impl Sections<'_> {
             let metrics = [(Metric::Received, "delivered"), (Metric::Throughput, "acknowledged")];
             let axis = self.shared_axis(std::slice::from_ref(phase), &metrics.map(|(metric, _)| metric));
             let is_shown = |metric: Metric| {
-                metric == self.run.rate_metric(phase) || self.run.acknowledged_rate_differs(phase)
+                metric == self.run.rate_metric(phase)
+                    || self.run.acknowledged_rate_differs(phase)
+                    || !self.run.drawn_limits(Some(phase), metric).is_empty()
             };
             for (metric, word) in metrics {
                 if !is_shown(metric) {

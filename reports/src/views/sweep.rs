@@ -5,11 +5,11 @@ use minijinja::{Value, context, value::Serde};
 use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     axis::{Axis, count_tick},
-    chart::{CaptionedTable, Chart, Plot, SweepLine, SweepPlot, Width},
+    chart::{CaptionedTable, Chart, Limit, Plot, SweepLine, SweepPlot, Width},
     summary::SummaryTable,
 };
 
-use super::{again::Again, curve, page, stages};
+use super::{again::Again, curve, limits, page, stages};
 use crate::{
     conclusion::sweep::{self, Measure, Point, Slice, Sweep},
     record::folder::REPORT_FILE,
@@ -111,11 +111,8 @@ fn curve_charts(sweep: &Sweep) -> Vec<Chart> {
         } else {
             format!("chart-curve-{}", charts.len() + 1)
         };
-        let limit_us = sweep
-            .each()
-            .find_map(|run| run.drawn_limit(None, curve::metric(curves.counted)))
-            .map(|limit| limit.value);
-        charts.push(curve::chart(&id, &title, &curves, limit_us, &palette));
+        let limits = limits_of(sweep, None, curve::metric(curves.counted));
+        charts.push(curve::chart(&id, &title, &curves, limits, &palette));
     }
     charts
 }
@@ -141,6 +138,12 @@ fn charts(sweep: &Sweep, measures: &[Measure], prefix: &str) -> Vec<Chart> {
     charts
 }
 
+/// Those of the first point that has any.
+fn limits_of(sweep: &Sweep, phase: Option<&str>, metric: Metric) -> Vec<Limit> {
+    let mut of_points = sweep.each().map(|run| limits::lines(run, phase, metric));
+    of_points.find(|limits| !limits.is_empty()).unwrap_or_default()
+}
+
 fn plain_table(caption: String, table: SummaryTable) -> CaptionedTable {
     let cell = |(value, interval): (String, String)| {
         if interval.is_empty() { value } else { format!("{value} ({interval})") }
@@ -163,19 +166,16 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
             figures: slice.points.iter().map(figure).collect(),
         }
     };
-    let limit = sweep
-        .each()
-        .find_map(|run| run.drawn_limit(Some(&measure.phase), measure.metric))
-        .map(|limit| limit.value);
+    let limits = limits_of(sweep, Some(&measure.phase), measure.metric);
     let axis = &sweep.axes[0];
     SweepPlot {
         key: axis.key.clone(),
         values: axis.values.iter().cloned().zip(positions(axis)).collect(),
         is_continuous: axis.numbers.is_some(),
         lines: sweep.subjects().into_iter().map(line).collect(),
-        limit,
         // All charts of one measure share their scale.
-        axis: Axis::for_values(sweep.figures(measure).flat_map(extent).chain(limit)),
+        axis: Axis::for_values(sweep.figures(measure).flat_map(extent).chain(Limit::values(&limits))),
+        limits,
         tick: match measure.metric.unit() {
             Unit::Bytes => |bytes| count_tick(bytes) + "B",
             unit => tick_of(unit),

@@ -5,7 +5,7 @@ use queuebench_model::{Metric, Unit};
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, Mark, Objective, ObjectiveResult, Origin, Subject},
+    conclusion::{Concluded, Objective, ObjectiveResult, Origin, Subject},
     run::provisioner,
     text::{Figure, capitalized},
     views::palette::Palette,
@@ -159,6 +159,10 @@ pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
 }
 
 fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
+    Cell { is_missed: column.is_missed(run, subject), ..unmarked_cell(run, subject, column) }
+}
+
+fn unmarked_cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
     let plain = |value| Figure { value, interval: None };
     let link = |origin| target(run, subject, &origin);
     match column {
@@ -181,7 +185,6 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                     .map(plain)
                     .or(interval.map(|interval| column_scale(run, phase, *metric).figure(&interval))),
                 href: link(Origin::Phase(phase.clone())),
-                is_missed: run.mark(subject, phase, *metric) == Mark::Missed,
                 other_miss: other_miss(run, subject, phase, *metric),
                 aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
                 flag: behind_note(run, subject, phase, *metric)
@@ -189,6 +192,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                     .map(|note| format!("△ {note}"))
                     .or_else(|| failed_note(subject, phase, *metric).map(|note| format!("△ {note}")))
                     .or_else(|| flag(run, subject, phase, *metric).map(str::to_owned)),
+                ..Cell::default()
             }
         }
         Column::Held(metric, phase) => {
@@ -198,7 +202,6 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 href: link(Origin::Phase(
                     subject.hold.as_ref().map_or(phase, |hold| &hold.trend.phase).clone(),
                 )),
-                is_missed: run.hold_misses_limit(subject, *metric),
                 flag: drift.flatten().map(str::to_owned),
                 ..Cell::default()
             }

@@ -4,7 +4,7 @@ use queuebench_model::{Metric, Unit};
 
 use super::hold;
 use crate::{
-    conclusion::{Concluded, PhaseMetric, Subject},
+    conclusion::{Concluded, Mark, PhaseMetric, Subject},
     run::{Counted, WorkTime},
     text::with_unit,
     words::load::is_leading,
@@ -130,6 +130,20 @@ impl Column {
         columns.extend(LagColumn::all(run).iter().copied().map(Self::Lag));
         columns.extend(ProgramColumn::all_for_run(run).iter().map(Self::Program));
         columns
+    }
+
+    /// Whether the subject's figure in this column missed a limit of the user's.
+    pub(crate) fn is_missed(&self, run: &Concluded, subject: &Subject) -> bool {
+        match self {
+            Self::Figure(metric, phase) | Self::Missed(metric, phase) => {
+                run.mark(subject, phase, *metric) == Mark::Missed
+            }
+            Self::Held(metric, _) => run.hold_misses_limit(subject, *metric),
+            Self::Backlog(BacklogColumn::Largest) | Self::Lag(LagColumn::Largest) => {
+                run.lag_misses_limit(subject)
+            }
+            _ => false,
+        }
     }
 }
 

@@ -1,9 +1,9 @@
 //! Words what each fault cost, as measured from the messages: a small table, and a clause for its finding.
 
-use queuebench_model::{MessagesHit, PartKind, Unit};
+use queuebench_model::{MessagesHit, Metric, PartKind, Unit};
 use queuebench_outputs::summary::SummaryTable;
 
-use super::{answer::describe_fault, findings::fault_noun};
+use super::{answer::describe_fault, findings::fault_noun, marks::marked};
 use crate::{
     conclusion::{
         Concluded, Subject,
@@ -146,14 +146,18 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
                 Some((_, share)) => format!("{}, {share} of load", result.outage()),
                 None => result.outage(),
             };
+            let is_missed = |metric, us| run.fault_misses_limit(subject, result, metric, us);
+            let outage = marked(outage, is_missed(Metric::Unavailable, result.outage_s * 1e6));
+            let p95_us = result.slowdown.and_then(|slowdown| slowdown.p95_us);
+            let recovery_us = result.recovery_s.map_or(f64::INFINITY, |seconds| seconds * 1e6);
             rows.push([
                 Some(format!("{}: {}{when}", subject.name, and(&distinct(&faults)))),
                 (!result.is_only_slow()).then_some(outage),
-                result.slowdown.and_then(|slowdown| slowdown.p95_us).map(latency),
+                p95_us.map(|us| marked(latency(us), is_missed(Metric::FaultP95, us))),
                 result.slowdown.and_then(|slowdown| slowdown.usual_p95_us).map(latency),
                 Some(hit(result.hit)),
                 Some(or_dash(result.longest_delay())),
-                Some(result.recovery()),
+                Some(marked(result.recovery(), is_missed(Metric::Recovery, recovery_us))),
             ]);
         }
     }

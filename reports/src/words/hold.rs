@@ -87,10 +87,10 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         let longest = curves.subjects.iter().find_map(|subject| subject.curve.lasted());
         let note = match longest.map(|check| span(check.length_s)) {
             Some(longest) => format!(
-                "Each rate lasted {length} in a trial, and the highest {longest}; --hold 2m tries it for longer."
+                "Most rates lasted {length} in a trial, and the highest {longest}; --hold 2m tries it for longer."
             ),
             None => {
-                format!("Each rate lasted {length} in a trial; --hold 2m checks that the highest one lasts.")
+                format!("Most rates lasted {length} in a trial; --hold 2m checks that the highest one lasts.")
             }
         };
         return run.subjects.iter().all(|subject| subject.holds.is_empty()).then_some(note);

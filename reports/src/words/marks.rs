@@ -1,18 +1,26 @@
-//! How a table marks a figure that missed a limit and a system that fell behind, and how a chart labels a limit.
+//! How a table marks a figure that missed a limit and a system that fell behind.
 
 use queuebench_model::{KeepingUp, Metric};
 
 use super::{hold, load::is_leading};
-use crate::{
-    conclusion::{Concluded, DrawnLimit, Mark, Subject},
-    text::{Scale, and},
-};
+use crate::conclusion::{Concluded, Mark, Subject};
 
 /// It stands before a figure that missed a limit.
 pub(crate) const MISSED: &str = "✗ ";
 
 pub(crate) fn marked(text: String, is_missed: bool) -> String {
     if is_missed { format!("{MISSED}{text}") } else { text }
+}
+
+/// The text of a subject's median, marked if that missed a limit.
+pub(crate) fn marked_median(
+    text: String,
+    run: &Concluded,
+    subject: &Subject,
+    phase: &str,
+    metric: Metric,
+) -> String {
+    marked(text, run.mark(subject, phase, metric) == Mark::Missed)
 }
 
 /// The figure that missed a limit which the median meets. `None` also if the soak test's column has it.
@@ -29,17 +37,4 @@ pub(crate) fn note(run: &Concluded, subject: &Subject, phase: &str, metric: Metr
     }
     let fell_behind = subject.row(phase).keeping_up.as_ref().is_some_and(KeepingUp::fell_behind);
     (fell_behind && metric.is_latency() && is_leading(run, phase, metric)).then(|| "fell behind".to_owned())
-}
-
-/// Like ` for redis in sale`. Empty if the limit holds for all that a chart shows.
-pub(crate) fn scope(limit: &DrawnLimit) -> String {
-    let subjects =
-        if limit.subjects.is_empty() { String::new() } else { format!(" for {}", and(&limit.subjects)) };
-    let phase = limit.phase.as_ref().map(|phase| format!(" in {phase}")).unwrap_or_default();
-    subjects + &phase
-}
-
-/// Like `limit 10 ms for redis`.
-pub(crate) fn limit_label(limit: &DrawnLimit, metric: Metric) -> String {
-    format!("limit {}{}", Scale::alone(metric.unit(), limit.value), scope(limit))
 }

@@ -107,21 +107,20 @@ impl Comparison {
 
 /// Holds each later run against the earlier ones that are the first to have one of its systems.
 fn pairs<'c>(runs: &'c [Named<'c>]) -> Vec<Pair<'c>> {
+    let concluded = Vec::from_iter(runs.iter().map(|one| one.run));
     let mut all = Vec::new();
     for (index, later) in runs.iter().enumerate().skip(1) {
-        let first_with = |subject: &Subject| {
-            runs[..index].iter().position(|earlier| later.run.counterpart(subject, earlier.run).is_some())
-        };
         let returns_later = |subject: &Subject| {
             runs[index + 1..].iter().any(|next| next.run.subject(&subject.name).is_some())
         };
         for (earlier_index, baseline) in runs[..index].iter().enumerate() {
             let mut changes = RunChanges::between(baseline.run, later.run);
             // The first run also stands for the systems that no other run has.
-            let belongs_here = |subject: &Subject| match first_with(subject) {
-                Some(first) => first == earlier_index,
-                None => earlier_index == 0 && !returns_later(subject),
-            };
+            let belongs_here =
+                |subject: &Subject| match later.run.first_counterpart(subject, &concluded[..index]) {
+                    Some((first, _)) => first == earlier_index,
+                    None => earlier_index == 0 && !returns_later(subject),
+                };
             let has_own = later.run.subjects.iter().any(belongs_here);
             let is_first_of_all = earlier_index == 0;
             changes.subjects.retain(|subject| subject.sides[1].map_or(is_first_of_all, belongs_here));

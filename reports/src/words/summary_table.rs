@@ -7,7 +7,7 @@ use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, DeliveryState, Finding, FindingKind, Mark, Subject},
+    conclusion::{Concluded, DeliveryState, Finding, FindingKind, Subject},
     run::Proof,
     text::{count, or_dash},
     words::{
@@ -143,14 +143,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         }),
     };
     let (value, below) = found.unzip();
-    let is_missed = match column {
-        Column::Figure(metric, phase) | Column::Missed(metric, phase) => {
-            run.mark(subject, phase, *metric) == Mark::Missed
-        }
-        Column::Held(metric, _) => run.hold_misses_limit(subject, *metric),
-        _ => false,
-    };
-    (marked(or_dash(value), is_missed), below.flatten().unwrap_or_default())
+    (marked(or_dash(value), column.is_missed(run, subject)), below.flatten().unwrap_or_default())
 }
 
 /// What became of a subject's messages, as every table says it.

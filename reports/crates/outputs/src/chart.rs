@@ -55,8 +55,6 @@ pub struct Chart {
     /// It is drawn once for each. Empty if one size fits every page.
     pub widths: &'static [Width],
     pub plot: Plot,
-    /// A labelled line across a plot of latencies over time, by rate or by percentile. The other plots have their own.
-    pub limit: Option<(f64, String)>,
     /// Its data.
     pub table: CaptionedTable,
 }
@@ -71,7 +69,6 @@ impl Chart {
             caption: title.to_owned(),
             widths: &[],
             plot,
-            limit: None,
             table: CaptionedTable::default(),
         }
     }
@@ -80,16 +77,31 @@ impl Chart {
         Self { caption: caption.to_owned(), ..self }
     }
 
-    pub fn with_limit(self, limit: Option<(f64, String)>) -> Self {
-        Self { limit, ..self }
-    }
-
     pub fn with_widths(self, widths: &'static [Width]) -> Self {
         Self { widths, ..self }
     }
 
     pub fn with_data(self, head: &[impl AsRef<str>], rows: impl IntoIterator<Item = Vec<String>>) -> Self {
         Self { table: CaptionedTable::new(&self.title, head, rows), ..self }
+    }
+}
+
+/// A labelled line across a plot, at a limit that the user has set.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Limit {
+    pub value: f64,
+    pub label: String,
+}
+
+impl Limit {
+    /// What an axis has to hold.
+    pub fn values(all: &[Self]) -> impl Iterator<Item = f64> {
+        all.iter().map(|limit| limit.value)
+    }
+
+    /// The same lines in a unit that is `factor` times as large.
+    pub fn in_unit(all: &[Self], factor: f64) -> Vec<Self> {
+        all.iter().map(|limit| Self { value: limit.value / factor, label: limit.label.clone() }).collect()
     }
 }
 
@@ -132,9 +144,13 @@ pub enum Plot {
     Percentiles {
         curves: Vec<Curve>,
         highest: f64,
+        limits: Vec<Limit>,
     },
     /// Points are (messages per second that were carried, µs).
-    Rates(Vec<Curve>),
+    Rates {
+        curves: Vec<Curve>,
+        limits: Vec<Limit>,
+    },
     LoadCurve(LoadCurve),
     Parts(Parts),
     Panel(Panel),
@@ -169,8 +185,7 @@ pub struct Dots {
     pub rows: Vec<Dot>,
     /// Each stands above the row of its index.
     pub headings: Vec<(usize, String)>,
-    /// A labelled line.
-    pub limit: Option<(f64, String)>,
+    pub limits: Vec<Limit>,
     /// How many such charts share a row of a wide page.
     pub in_a_row: usize,
     pub axis: Axis,
@@ -188,19 +203,11 @@ pub struct Dot {
 }
 
 impl Dots {
-    /// Three in a row, on an axis that holds all of `rows`.
-    pub fn new(rows: Vec<Dot>, tick: Tick) -> Self {
-        let axis = Axis::for_values(rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values));
-        Self { rows, headings: Vec::new(), limit: None, in_a_row: 3, axis, tick }
-    }
-
-    /// Widens the axis if the limit lies outside of it.
-    pub fn draw_limit(&mut self, value: f64, label: String) {
-        if !(self.axis.low..self.axis.high).contains(&value) {
-            let figures = self.rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values);
-            self.axis = Axis::for_values(figures.chain([value]));
-        }
-        self.limit = Some((value, label));
+    /// Three in a row, on an axis that holds all of `rows` and `limits`.
+    pub fn new(rows: Vec<Dot>, limits: Vec<Limit>, tick: Tick) -> Self {
+        let figures = rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values);
+        let axis = Axis::for_values(figures.chain(Limit::values(&limits)));
+        Self { rows, headings: Vec::new(), limits, in_a_row: 3, axis, tick }
     }
 }
 
@@ -243,6 +250,8 @@ pub struct Part {
     pub name: &'static str,
     /// p50, p95 and p99 in microseconds, and the p95 in words; `None` when nothing was recorded.
     pub us: Option<([f64; 3], String)>,
+    /// Those on one of its three percentiles.
+    pub limits: Vec<Limit>,
 }
 
 /// One line over time.
@@ -302,6 +311,7 @@ pub struct Panel {
     /// Only those with [`Ink::Phase`] are filled.
     pub phases: Vec<Band>,
     pub faults: Vec<Band>,
+    pub limits: Vec<Limit>,
     pub end_s: f64,
     pub axis: Axis,
     pub tick: Tick,
@@ -315,6 +325,7 @@ pub struct Timeline {
     /// In order of time.
     pub bands: Vec<Band>,
     pub marks: Vec<Marks>,
+    pub limits: Vec<Limit>,
     pub end_s: f64,
     pub axis: Axis,
     pub tick: Tick,
@@ -330,10 +341,16 @@ pub struct Marks {
 }
 
 impl Timeline {
-    /// Without bands and marks, on an axis that holds all of `lines`.
-    pub fn new(lines: Vec<(String, Line)>, end_s: f64, tick: Tick) -> Self {
-        let axis = Axis::for_values(lines.iter().flat_map(|(_, line)| line.values()));
-        Self { lines, bands: Vec::new(), marks: Vec::new(), end_s, axis, tick }
+    /// Without bands and marks, on an axis that holds all of `lines` and `limits`.
+    pub fn new(lines: Vec<(String, Line)>, limits: Vec<Limit>, end_s: f64, tick: Tick) -> Self {
+        let values = lines.iter().flat_map(|(_, line)| line.values());
+        let axis = Axis::for_values(values.chain(Limit::values(&limits)));
+        Self { lines, bands: Vec::new(), marks: Vec::new(), limits, end_s, axis, tick }
+    }
+
+    /// Gives it a linear axis from zero to a little above `highest` and its limits.
+    pub fn scale_to(&mut self, highest: f64) {
+        self.axis = Axis::linear(0.0, 1.05 * Limit::values(&self.limits).fold(highest, f64::max));
     }
 
     pub fn peak(&self) -> f64 {
@@ -379,7 +396,9 @@ pub struct ReplayPlot {
     pub end_s: f64,
     pub rate_axis: Axis,
     pub rate_title: String,
+    pub rate_limits: Vec<Limit>,
     pub latency_title: String,
+    pub latency_limits: Vec<Limit>,
 }
 
 #[derive(Debug)]
@@ -423,15 +442,14 @@ pub struct StackPanel {
     pub lines: Vec<Line>,
     /// Each stands at the right edge, level with its only point.
     pub labels: Vec<Curve>,
-    /// A labelled line.
-    pub limit: Option<(f64, String)>,
+    pub limits: Vec<Limit>,
 }
 
 impl StackPanel {
-    /// An empty one.
-    pub fn new(title: &str, axis: Axis, tick: Tick) -> Self {
+    /// Without lines.
+    pub fn new(title: &str, axis: Axis, tick: Tick, limits: Vec<Limit>) -> Self {
         let title = title.to_owned();
-        Self { title, axis, tick, areas: Vec::new(), lines: Vec::new(), labels: Vec::new(), limit: None }
+        Self { title, axis, tick, areas: Vec::new(), lines: Vec::new(), labels: Vec::new(), limits }
     }
 
     /// Names a line at its end, if it has any point.
@@ -462,8 +480,7 @@ pub struct LoadCurve {
     pub lines: Vec<LoadLine>,
     /// The harness's own share of a latency, by rising rate. It is shaded.
     pub own_delay_us: Vec<(f64, f64)>,
-    /// That of an objective or a gate.
-    pub limit_us: Option<f64>,
+    pub limits: Vec<Limit>,
     pub rate_title: String,
     /// The words for a point that is kept, and for one that is not.
     pub legend: [&'static str; 2],
@@ -498,6 +515,7 @@ pub struct ScalingPlot {
     pub points: Vec<(f64, f64, Option<f64>)>,
     /// The fitted law; empty without one.
     pub fitted: Vec<(f64, f64)>,
+    pub limits: Vec<Limit>,
 }
 
 /// One figure along the first key of a sweep.
@@ -509,8 +527,7 @@ pub struct SweepPlot {
     /// Whether the values are quantities. Nothing lies between two words, so no line joins them.
     pub is_continuous: bool,
     pub lines: Vec<SweepLine>,
-    /// That of an objective or a gate.
-    pub limit: Option<f64>,
+    pub limits: Vec<Limit>,
     pub axis: Axis,
     pub tick: Tick,
 }

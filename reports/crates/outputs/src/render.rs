@@ -101,16 +101,17 @@ fn variants(chart: &Chart) -> Vec<Variant> {
 
 fn draw(chart: &Chart, id: &str, width: Width) -> String {
     let caption = &Caption { id, title: &chart.title, description: &chart.description };
-    let limit = chart.limit.as_ref();
     match &chart.plot {
         Plot::Dots(plot) => dots::draw(caption, plot, width),
-        Plot::Percentiles { curves, highest } => curves::percentiles(caption, curves, *highest, limit, width),
-        Plot::Rates(curves) => curves::rates(caption, curves, limit, width),
+        Plot::Percentiles { curves, highest, limits } => {
+            curves::percentiles(caption, curves, *highest, limits, width)
+        }
+        Plot::Rates { curves, limits } => curves::rates(caption, curves, limits, width),
         Plot::LoadCurve(plot) => load_curve::draw(caption, plot, width),
         Plot::Parts(plot) => parts::draw(caption, plot),
-        Plot::Panel(plot) => time::draw(caption, plot, limit),
-        Plot::Timeline(plot) => plot.draw(caption, limit, width),
-        Plot::Replay(plot) => replay::draw(caption, plot, limit, width),
+        Plot::Panel(plot) => time::draw(caption, plot),
+        Plot::Timeline(plot) => plot.draw(caption, width),
+        Plot::Replay(plot) => replay::draw(caption, plot, width),
         Plot::Stack(plot) => stack::draw(caption, plot, width),
         Plot::Scaling(plot) => scaling::draw(caption, plot, width),
         Plot::Sweep(plot) => sweep::draw(caption, plot, width),

@@ -7,10 +7,13 @@ use queuebench_outputs::chart::{
 
 use super::Sections;
 use crate::{
-    conclusion::gate::Slo,
+    conclusion::{DrawnLimit, gate::Slo},
     run::Counted,
     text::{Scale, capitalized, count, millis, or_dash, rate},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        limits,
+    },
     words::answer::slo_words,
 };
 
@@ -31,7 +34,7 @@ impl Sections<'_> {
         let plot = LoadCurve {
             lines,
             own_delay_us: Vec::new(),
-            limit_us,
+            limits: Vec::from_iter(limit_us.map(|us| limits::line(&DrawnLimit::for_all(metric, us)))),
             rate_title: format!("{} offered per second", self.run.counted.many()),
             legend: ["met the objective", "missed it"],
         };

@@ -1,16 +1,19 @@
 //! Rate, latency, memory and disk over a hold or a long phase.
 
-use queuebench_model::{Quantity, Unit};
+use queuebench_model::{Metric, Quantity, Unit};
 use queuebench_outputs::{
-    axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
-    chart::{Chart, Line, Timeline},
+    axis::{Tick, latency_tick, rate_tick, trimmed},
+    chart::{Chart, Limit, Line, Timeline},
 };
 
 use super::{Sections, outages};
 use crate::{
     conclusion::{Subject, Trends},
     text::{Scale, bounds, capitalized, distinct, significant},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        limits,
+    },
     words::answer::{drift::quantity_title, drifts},
 };
 
@@ -48,10 +51,20 @@ impl Sections<'_> {
             (subject.name.clone(), Line::through(points, self.ink(subject), 2.0, 1.0))
         });
         let end_s = bounds(trends.subjects.iter().map(|(_, trend)| trend.length_s)).1;
-        let mut timeline = Timeline::new(lines.collect(), end_s, tick);
+        let first = &trends.subjects[0].1;
+        let limits = match quantity {
+            Quantity::Rate => {
+                limits::lines(self.run, Some(&first.phase), super::rate_metric(first.end_to_end))
+            }
+            Quantity::Latency => {
+                limits::lines(self.run, Some(&first.phase), super::p95_metric(first.end_to_end))
+            }
+            Quantity::Memory => limits::lines(self.run, Some(&first.phase), Metric::RssPeak),
+            Quantity::DiskWrites | Quantity::Stored => Vec::new(),
+        };
+        let mut timeline = Timeline::new(lines.collect(), Limit::in_unit(&limits, factor), end_s, tick);
         timeline.bands =
             outages::bands(trends.subjects.iter().map(|(subject, trend)| (&*subject.name, &*trend.outages)));
-        let first = &trends.subjects[0].1;
         let mut title =
             format!("{}{unit} {}", capitalized(quantity_title(quantity, first.end_to_end)), trends.place());
         let rates: Vec<_> = trends.subjects.iter().map(|(subject, _)| trends.at_rate(subject)).collect();
@@ -65,12 +78,10 @@ impl Sections<'_> {
         }
         let is_bytes = quantity.unit() == Unit::Bytes;
         if is_bytes {
-            timeline.axis = Axis::linear(0.0, 1.1 * timeline.peak());
+            timeline.scale_to(timeline.peak());
         }
         let written =
             |value| if is_bytes { significant(value, 3) } else { Scale::alone(quantity.unit(), value) };
-        let limit = self.limit_line(Some(&first.phase), super::p95_metric(first.end_to_end));
-        let chart = timeline.chart(&format!("chart-drift-{index}-{}", quantity as u8), &title, &written)?;
-        Some(chart.with_limit(limit.filter(|_| quantity == Quantity::Latency)))
+        timeline.chart(&format!("chart-drift-{index}-{}", quantity as u8), &title, &written)
     }
 }

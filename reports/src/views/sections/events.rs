@@ -1,8 +1,8 @@
 //! The timeline of a run with faults, outages, consumer events or a backlog.
 
-use queuebench_model::{Fate, Phase, Quantity, Unit, Window};
+use queuebench_model::{Fate, Metric, Phase, Quantity, Unit, Window};
 use queuebench_outputs::{
-    axis::{Axis, count_tick, latency_tick, rate_tick},
+    axis::{count_tick, latency_tick, rate_tick},
     chart::{Band, Ink, Line, Marks, Timeline},
 };
 
@@ -13,6 +13,7 @@ use crate::{
     text::{Scale, and, bounds, capitalized, count, whole},
     views::{
         chart::{Section, section, window_line},
+        limits,
         smoothing::smoothed,
     },
     words::answer::{describe_fault, drift::quantity_title, where_messages_lie},
@@ -54,7 +55,7 @@ impl Sections<'_> {
         let phases = || shown.iter().flat_map(|(_, trial)| &trial.phases);
         let end_to_end =
             self.run.counted == Counted::Messages && phases().any(|phase| phase.end_to_end_us.count > 0);
-        let timeline = |tick, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
+        let timeline = |tick, metric, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
             let lines = shown.iter().map(|(subject, trial)| {
                 let (window_s, end_s) = (trial.series.window_s, end_of(trial));
                 let value =
@@ -65,11 +66,11 @@ impl Sections<'_> {
             Timeline {
                 bands: bands.clone(),
                 marks: marks.clone(),
-                ..Timeline::new(lines.collect(), end_s, tick)
+                ..Timeline::new(lines.collect(), limits::lines(self.run, None, metric), end_s, tick)
             }
         };
         let has_backlog = shown.iter().any(|(_, trial)| trial.backlog.is_some());
-        let mut rate = timeline(rate_tick, &|window, window_s| {
+        let mut rate = timeline(rate_tick, super::rate_metric(end_to_end), &|window, window_s| {
             Some(if end_to_end { window.received } else { window.acknowledged } as f64 / window_s)
         });
         for (_, line) in &mut rate.lines {
@@ -79,21 +80,20 @@ impl Sections<'_> {
             |phase: &Phase| [phase.achieved_per_s, phase.received_per_s, phase.offered_per_s.unwrap_or(0.0)];
         let usual = bounds(phases().flat_map(rates)).1;
         let is_cut = !has_backlog && rate.peak() > RATE_AXIS * usual;
-        rate.axis = Axis::linear(0.0, 1.05 * if is_cut { RATE_AXIS * usual } else { rate.peak() });
+        rate.scale_to(if is_cut { RATE_AXIS * usual } else { rate.peak() });
         let title = capitalized(quantity_title(Quantity::Rate, end_to_end))
             + if is_cut { ", peaks cut off" } else { "" };
         let first = rate.chart("chart-events-rate", &title, &|per_s| Scale::alone(Unit::PerSecond, per_s));
         let second = if has_backlog {
-            let mut waiting = timeline(count_tick, &|window, _| Some(window.backlog? as f64));
-            waiting.axis = Axis::linear(0.0, 1.05 * waiting.peak());
+            let mut waiting = timeline(count_tick, Metric::Lag, &|window, _| Some(window.backlog? as f64));
+            waiting.scale_to(waiting.peak());
             waiting.chart("chart-events-backlog", "Messages waiting", &whole)
         } else {
-            let p95 = timeline(latency_tick, &|window, _| {
+            let p95 = timeline(latency_tick, super::p95_metric(end_to_end), &|window, _| {
                 if end_to_end { window.end_to_end_p95_us } else { window.response_p95_us }
             });
             let title = capitalized(quantity_title(Quantity::Latency, end_to_end)) + &self.with_work();
-            let chart = p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us));
-            chart.map(|chart| chart.with_limit(self.limit_line(None, super::p95_metric(end_to_end))))
+            p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us))
         };
         let text = "Each system's trial with the median p95. Rates are moving averages. A grey band is an event, until it was over for the first system. A pale blue one is before or after the measured load.";
         let on_marks = " Where messages went wrong, a trial with such messages is shown instead. Bars below the axis show when lost and still queued messages were acknowledged, and when repeated and altered ones were sent.";

@@ -50,7 +50,7 @@ impl Sections<'_> {
             .collect();
         let highest =
             rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values).fold(0.0, f64::max);
-        let dots = Dots { axis: Axis::linear(0.0, highest * 1.12), ..Dots::new(rows, tick) };
+        let dots = Dots { axis: Axis::linear(0.0, highest * 1.12), ..Dots::new(rows, Vec::new(), tick) };
         let description = "One dot per system, the median of its deaths with its interval.";
         let chart = Chart::new(
             &format!("chart-deaths-{}", figure.key()),

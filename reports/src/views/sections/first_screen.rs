@@ -3,15 +3,18 @@
 use queuebench_model::{Interval, Metric, Unit};
 use queuebench_outputs::{
     axis::Axis,
-    chart::{Chart, Dots, Plot, Width},
+    chart::{Chart, Dots, Limit, Plot, Width},
 };
 
 use super::Sections;
 use crate::{
-    conclusion::{Objective, Subject},
+    conclusion::{DrawnLimit, Mark, Objective, Subject},
     text::{Scale, at_rate, capitalized, or_dash},
-    views::chart::{Section, extent, section, tick_of, with_direction},
-    words::{answer::noun, hold, load::column_scale},
+    views::{
+        chart::{Section, extent, section, tick_of, with_direction},
+        limits,
+    },
+    words::{answer::noun, hold, load::column_scale, marks::marked},
 };
 
 /// One figure of each subject.
@@ -24,9 +27,9 @@ struct Figures {
     intervals: Vec<Option<Interval>>,
     /// Whether the rate of each is only a lower bound.
     are_limited: Vec<bool>,
-    limit: Option<f64>,
-    /// Whose limit it is, if not everybody's.
-    limit_scope: String,
+    /// Whether each missed a limit.
+    are_missed: Vec<bool>,
+    limits: Vec<Limit>,
     /// Each subject may have been held at another rate.
     is_held: bool,
 }
@@ -59,7 +62,7 @@ impl Sections<'_> {
         self.comparison()
     }
 
-    fn figures(&self, subjects: &[&Subject], phase: &str, metric: Metric, limit: Option<f64>) -> Figures {
+    fn figures(&self, subjects: &[&Subject], phase: &str, metric: Metric, limits: Vec<Limit>) -> Figures {
         let intervals = subjects.iter().map(|subject| subject.figure(phase, metric)).collect();
         Figures {
             metric,
@@ -67,8 +70,11 @@ impl Sections<'_> {
             load: self.run.load_of(phase) + &self.with_work(),
             intervals,
             are_limited: subjects.iter().map(|subject| self.run.is_rate_capped(subject, phase)).collect(),
-            limit,
-            limit_scope: String::new(),
+            are_missed: subjects
+                .iter()
+                .map(|subject| self.run.mark(subject, phase, metric) == Mark::Missed)
+                .collect(),
+            limits,
             is_held: false,
         }
     }
@@ -77,11 +83,12 @@ impl Sections<'_> {
         let subjects: Vec<&Subject> = self.run.judgements().into_iter().map(|(subject, _)| subject).collect();
         let mut all = Vec::new();
         for (index, condition) in objective.conditions.iter().enumerate() {
-            let (metric, limit) = (condition.metric(), Some(condition.limit()));
+            let metric = condition.metric();
+            let limit = limits::line(&DrawnLimit::for_all(metric, condition.limit()));
             all.extend(
                 Objective::shown_phases(self.run, index)
                     .iter()
-                    .map(|phase| self.figures(&subjects, phase, metric, limit)),
+                    .map(|phase| self.figures(&subjects, phase, metric, vec![limit.clone()])),
             );
             let held = |subject: &&Subject| {
                 Some(Interval { median: subject.hold.as_ref()?.figure(metric)?, ci95: None, trials: 1 })
@@ -90,7 +97,9 @@ impl Sections<'_> {
                 load: format!("when {load}"),
                 is_held: true,
                 intervals: subjects.iter().map(held).collect(),
-                ..self.figures(&subjects, &objective.phase, metric, limit)
+                are_missed:
+                    subjects.iter().map(|subject| self.run.hold_misses_limit(subject, metric)).collect(),
+                ..self.figures(&subjects, &objective.phase, metric, vec![limit])
             }));
         }
         self.side_by_side("objective", "Each system against the limit", &subjects, &[], all)
@@ -103,11 +112,7 @@ impl Sections<'_> {
         let (subjects, headings) = self.grouped();
         let all = [(self.run.latency_metric(&steady), steady), (self.run.rate_metric(&highest), highest)]
             .map(|(metric, phase)| {
-                let limit = self.run.drawn_limit(Some(&phase), metric);
-                Figures {
-                    limit_scope: limit.as_ref().map(crate::words::marks::scope).unwrap_or_default(),
-                    ..self.figures(&subjects, &phase, metric, limit.map(|limit| limit.value))
-                }
+                self.figures(&subjects, &phase, metric, limits::lines(self.run, Some(&phase), metric))
             });
         self.side_by_side("latency", "p95 and throughput", &subjects, &headings, all.into())
     }
@@ -123,7 +128,7 @@ impl Sections<'_> {
         all.retain(|figures| figures.intervals.iter().any(Option::is_some));
         let mut charts = Vec::new();
         for figures in &all {
-            let Figures { metric, scale, limit, .. } = *figures;
+            let Figures { metric, scale, ref limits, .. } = *figures;
             let factor =
                 if matches!(metric.unit(), Unit::Bytes | Unit::Messages) { scale.factor } else { 1.0 };
             let tick = tick_of(metric.unit());
@@ -132,29 +137,25 @@ impl Sections<'_> {
             for (at, (subject, interval)) in subjects.iter().zip(&figures.intervals).enumerate() {
                 let text = figures.text(at, subject);
                 let bounds = or_dash(interval.and_then(|interval| scale.figure(&interval).interval));
-                cells.push(vec![subject.name.clone(), text.clone(), bounds]);
+                cells.push(vec![subject.name.clone(), marked(text.clone(), figures.are_missed[at]), bounds]);
                 rows.push(self.dot(subject, *interval, factor, text));
             }
             let alike =
-                all.iter().filter(|other| other.limit == limit && other.metric.unit() == metric.unit());
+                all.iter().filter(|other| other.limits == *limits && other.metric.unit() == metric.unit());
             let values =
                 alike.flat_map(|other| other.intervals.iter().flatten()).flat_map(|figure| extent(*figure));
-            let written =
-                |limit| if factor == 1.0 { tick(limit) } else { Scale::alone(metric.unit(), limit) };
             let dots = Dots {
                 rows,
                 headings: headings.to_vec(),
-                limit: limit.map(|limit| {
-                    (limit / factor, format!("limit {}{}", written(limit), figures.limit_scope))
-                }),
+                limits: Limit::in_unit(limits, factor),
                 in_a_row: all.len().min(2),
-                axis: Axis::for_values(values.chain(limit).map(|value| value / factor)),
+                axis: Axis::for_values(values.chain(Limit::values(limits)).map(|value| value / factor)),
                 tick,
             };
             let noun =
                 if metric == Metric::Received { noun(metric) } else { self.run.counted.metric(metric) };
             let title = format!("{} {}", capitalized(&noun), figures.load);
-            let caption = if limit.is_some() { title.clone() } else { with_direction(&title, metric) };
+            let caption = if limits.is_empty() { with_direction(&title, metric) } else { title.clone() };
             let id = format!("chart-{id}-{}", charts.len());
             let chart = Chart::new(&id, &title, "One dot per system with its interval.", Plot::Dots(dots));
             let chart = chart.with_caption(&caption).with_widths(Width::BOTH);

@@ -1,9 +1,9 @@
 //! The first screen of a service: what it finishes, its lag and its latency, on one time axis.
 
-use queuebench_model::{Fate, Phase};
+use queuebench_model::{Fate, Metric, Phase};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
-    chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
+    chart::{Area, Band, Chart, Ink, Limit, Line, Plot, Stack, StackPanel, Width},
 };
 
 use super::{Sections, outages, replay::middle_s};
@@ -11,7 +11,10 @@ use crate::{
     conclusion::{Progress, Service, Subject, TrialSeries},
     run::Proof,
     text::{bounds, millis, rate, whole},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        limits,
+    },
     words::answer::where_messages_lie,
 };
 
@@ -51,9 +54,10 @@ impl Sections<'_> {
         let offered = self.offered(longest.trial);
         let highest_per_s = bounds(offered.values()).1;
         let titles = self.titles();
+        let rates = shown.iter().map(|one| self.rate_line(one)).collect();
         let mut panels = vec![
-            rate_panel(titles.rate, &shown, shown.iter().map(|one| self.rate_line(one)).collect(), offered),
-            lag_panel(titles.lag, &shown, highest_per_s),
+            rate_panel(titles.rate, &shown, rates, offered, limits::lines(self.run, None, Metric::Received)),
+            lag_panel(titles.lag, &shown, highest_per_s, limits::lines(self.run, None, Metric::Lag)),
         ];
         let mut parts = vec![titles.rate, titles.lag];
         // A p95 that has failed throughout leaves nothing to draw.
@@ -148,12 +152,11 @@ impl Sections<'_> {
     }
 
     fn latency_panel(&self, title: &str, shown: &[Shown<'_>]) -> StackPanel {
-        let limit = self.percentile_limit_line(None, true);
+        let limits = limits::lines_of_percentiles(self.run, None, Metric::EndToEndP95);
         let lines: Vec<Line> =
             shown.iter().map(|one| one.line(one.progress.p95_us.iter().copied())).collect();
-        let axis =
-            Axis::for_values(lines.iter().flat_map(Line::values).chain(limit.as_ref().map(|(us, _)| *us)));
-        let mut panel = StackPanel { limit, ..StackPanel::new(title, axis, latency_tick) };
+        let axis = Axis::for_values(lines.iter().flat_map(Line::values).chain(Limit::values(&limits)));
+        let mut panel = StackPanel::new(title, axis, latency_tick, limits);
         for (one, line) in shown.iter().zip(lines) {
             if one.subject.kind.proof == Proof::GroupOnly {
                 for piece in &line.pieces {
@@ -176,11 +179,17 @@ impl Shown<'_> {
     }
 }
 
-fn rate_panel(title: &str, shown: &[Shown<'_>], mut lines: Vec<Line>, offered: Line) -> StackPanel {
+fn rate_panel(
+    title: &str,
+    shown: &[Shown<'_>],
+    mut lines: Vec<Line>,
+    offered: Line,
+    limits: Vec<Limit>,
+) -> StackPanel {
     let offered_per_s = bounds(offered.values()).1;
     let highest_per_s = lines.iter().flat_map(Line::values).fold(offered_per_s, f64::max);
-    let axis = Axis::linear(0.0, 1.12 * highest_per_s.min(RATE_AXIS * offered_per_s));
-    let mut panel = StackPanel::new(title, axis, rate_tick);
+    let top = Limit::values(&limits).fold(highest_per_s.min(RATE_AXIS * offered_per_s), f64::max);
+    let mut panel = StackPanel::new(title, Axis::linear(0.0, 1.12 * top), rate_tick, limits);
     panel.label("offered", &offered);
     for (one, line) in shown.iter().zip(&lines) {
         panel.label(&one.subject.name, line);
@@ -190,11 +199,12 @@ fn rate_panel(title: &str, shown: &[Shown<'_>], mut lines: Vec<Line>, offered: L
     StackPanel { lines, ..panel }
 }
 
-fn lag_panel(title: &str, shown: &[Shown<'_>], offered_per_s: f64) -> StackPanel {
+fn lag_panel(title: &str, shown: &[Shown<'_>], offered_per_s: f64, limits: Vec<Limit>) -> StackPanel {
     let lags = shown.iter().flat_map(|one| &one.progress.lag).map(|(_, lag)| *lag);
     // With fewer, a tick would stand for half a message.
     let least = (LAG_AXIS_S * offered_per_s).max(4.0);
-    let mut panel = StackPanel::new(title, Axis::linear(0.0, 1.12 * lags.fold(least, f64::max)), count_tick);
+    let top = lags.chain(Limit::values(&limits)).fold(least, f64::max);
+    let mut panel = StackPanel::new(title, Axis::linear(0.0, 1.12 * top), count_tick, limits);
     for one in shown {
         let Progress { lag, missing, .. } = one.progress;
         let mut floor: Vec<_> = lag.iter().map(|(at_s, _)| (*at_s, 0.0)).collect();

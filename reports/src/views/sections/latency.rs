@@ -4,7 +4,7 @@ use hdrhistogram::Histogram;
 use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     axis::{Axis, percent_tick},
-    chart::{Chart, Curve, Part, Parts, Plot, Width},
+    chart::{Chart, Curve, Limit, Part, Parts, Plot, Width},
 };
 
 use super::Sections;
@@ -13,7 +13,10 @@ use crate::{
     histograms::Kind,
     run::{Counted, Proof},
     text::{Scale, and, count, millis, or_dash, significant},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        limits,
+    },
 };
 
 /// Highest quantile that the percentile curve shows, given enough samples.
@@ -110,8 +113,8 @@ impl Sections<'_> {
             row.push(at(1.0));
             row
         });
-        let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest })
-            .with_limit(self.percentile_limit_line(Some(phase), kind == Kind::EndToEnd));
+        let limits = limits::lines_of_percentiles(self.run, Some(phase), metric);
+        let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest, limits });
         Some(chart.with_caption(&caption).with_widths(widths).with_data(&head, rows))
     }
 
@@ -141,9 +144,10 @@ impl Sections<'_> {
             })
             .filter(|(_, parts)| parts.iter().any(|part| part.us.is_some()))
             .collect();
-        let axis = Axis::decades(
-            all.iter().flat_map(|(_, parts)| parts).flat_map(|part| &part.us).flat_map(|(us, _)| *us),
-        );
+        let parts = || all.iter().flat_map(|(_, parts)| parts);
+        let limits_us = Vec::from_iter(parts().flat_map(|part| Limit::values(&part.limits)));
+        let on_limits = if limits_us.is_empty() { "" } else { " An upright line marks a limit." };
+        let axis = Axis::decades(parts().flat_map(|part| &part.us).flat_map(|(us, _)| *us).chain(limits_us));
         let mut charts = Vec::new();
         for (index, (subject, parts)) in all.iter().enumerate() {
             let id = format!("chart-parts-{index}");
@@ -167,7 +171,10 @@ impl Sections<'_> {
         section(
             "parts",
             "Where the time goes",
-            &format!("p50 to p99 with a dot at p95, {}. {title} {explained}", self.run.load_of(&phase)),
+            &format!(
+                "p50 to p99 with a dot at p95, {}. {title} {explained}{on_limits}",
+                self.run.load_of(&phase)
+            ),
             "four",
             charts,
         )
@@ -175,7 +182,7 @@ impl Sections<'_> {
 
     fn part(&self, subject: &Subject, phase: &str, name: &'static str, kind: Kind, metric: Metric) -> Part {
         let Some(merged) = subject.pooled(self.histograms, phase, kind) else {
-            return Part { name, us: None };
+            return Part { name, us: None, limits: Vec::new() };
         };
         // A request that failed was still sent on time.
         let served_share =
@@ -186,7 +193,13 @@ impl Sections<'_> {
             [_, true, false] => "p99 failed".to_owned(),
             _ => "p95 failed".to_owned(),
         };
-        Part { name, us: Some((us, label)) }
+        let drawn = match kind {
+            Kind::Response => &[Metric::ResponseP50, Metric::ResponseP95, Metric::ResponseP99],
+            Kind::EndToEnd => &[Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99],
+            _ => std::slice::from_ref(&metric),
+        };
+        let limits = limits::lines_of_subject(self.run, subject, Some(phase), drawn);
+        Part { name, us: Some((us, label)), limits }
     }
 }
 

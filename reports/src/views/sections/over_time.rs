@@ -3,14 +3,17 @@
 use queuebench_model::{Fault, Metric, Phase, UnplannedOutage, Window};
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick, trimmed},
-    chart::{Band, Chart, Ink, Line, Panel, Plot},
+    chart::{Band, Chart, Ink, Limit, Line, Panel, Plot},
 };
 
-use super::{Sections, p95_metric};
+use super::Sections;
 use crate::{
     conclusion::{Subject, TrialSeries},
     text::{or_dash, plural, significant},
-    views::chart::{Section, section, window_line},
+    views::{
+        chart::{Section, section, window_line},
+        limits,
+    },
 };
 
 /// A figure of a window.
@@ -29,6 +32,8 @@ struct Theme<'a> {
     columns: &'a [(&'a str, Figure)],
     /// Divisor for the figures in the tables.
     factor: f64,
+    /// Those of its lines that can have a limit.
+    metrics: &'a [Metric],
 }
 
 const LATENCIES: [(&str, Figure); 3] = [
@@ -91,6 +96,11 @@ impl Sections<'_> {
             tick: latency_tick,
             columns,
             factor: 1e3,
+            metrics: if self.is_end_to_end() {
+                &[Metric::ResponseP95, Metric::EndToEndP95]
+            } else {
+                &[Metric::ResponseP50, Metric::ResponseP95, Metric::ResponseP99]
+            },
         };
         let strokes = if columns.len() == 2 {
             vec![(1.2, 0.5), (1.9, 1.0)]
@@ -103,8 +113,6 @@ impl Sections<'_> {
             };
             columns.iter().zip(strokes.iter().copied()).map(line).collect()
         });
-        let limit = self.limit_line(None, p95_metric(self.is_end_to_end()));
-        let charts = charts.into_iter().map(|chart| chart.with_limit(limit.clone())).collect();
         let window = shown.iter().map(|(_, trial)| trial.series.window_s).fold(0.0, f64::max);
         let which = match shown.iter().map(|(subject, _)| subject.trials.len()).max() {
             Some(trials) if trials > 1 => " Each system's trial with the median p95 is shown.",
@@ -131,6 +139,7 @@ impl Sections<'_> {
             tick: trimmed,
             columns: &CORES,
             factor: 1.0,
+            metrics: &[],
         };
         let charts = self.panels(&theme, &self.shown_trials(), |subject, trial| {
             vec![
@@ -155,8 +164,13 @@ impl Sections<'_> {
         if !self.run.trials().any(|trial| trial.backlog.is_some()) {
             return None;
         }
-        let charts =
-            self.count_panels("backlog", "messages waiting over time", WAITING, &self.shown_trials());
+        let charts = self.count_panels(
+            "backlog",
+            "messages waiting over time",
+            WAITING,
+            &[Metric::Lag],
+            &self.shown_trials(),
+        );
         section(
             "backlog",
             "Consumer lag",
@@ -172,7 +186,7 @@ impl Sections<'_> {
         let mut sections = Vec::new();
         for (id, heading, column, text) in STORAGE {
             let what = format!("{} over time", heading.to_lowercase());
-            let charts = self.count_panels(id, &what, column, &shown);
+            let charts = self.count_panels(id, &what, column, &[], &shown);
             sections.extend(section(id, heading, text, self.multiples(), charts));
         }
         sections
@@ -213,10 +227,11 @@ impl Sections<'_> {
         id: &str,
         what: &str,
         column: (&str, Figure),
+        metrics: &[Metric],
         shown: &[(&Subject, &TrialSeries)],
     ) -> Vec<Chart> {
         let axis: fn(&[f64]) -> Axis = |values| from_zero(values, 1.0);
-        let theme = Theme { id, what, axis, tick: count_tick, columns: &[column], factor: 1.0 };
+        let theme = Theme { id, what, axis, tick: count_tick, columns: &[column], factor: 1.0, metrics };
         self.panels(&theme, shown, |subject, trial| {
             vec![window_line(trial, column.1, self.ink(subject), 1.8, 1.0)]
         })
@@ -230,9 +245,13 @@ impl Sections<'_> {
         lines: impl Fn(&Subject, &TrialSeries) -> Vec<Line>,
     ) -> Vec<Chart> {
         let lines: Vec<_> = shown.iter().map(|(subject, trial)| lines(subject, trial)).collect();
-        let values: Vec<f64> = lines.iter().flatten().flat_map(Line::values).collect();
+        let mut values: Vec<f64> = lines.iter().flatten().flat_map(Line::values).collect();
         if values.is_empty() {
             return Vec::new();
+        }
+        let limits_of = |subject| limits::lines_of_subject(self.run, subject, None, theme.metrics);
+        for (subject, _) in shown {
+            values.extend(Limit::values(&limits_of(subject)));
         }
         let end_s = shown.iter().map(|(_, trial)| end_of(trial)).fold(0.0, f64::max);
         let phase = |phase: &Phase| {
@@ -256,6 +275,7 @@ impl Sections<'_> {
                 lines,
                 phases: trial.phases.iter().map(phase).collect(),
                 faults: trial.faults.iter().map(fault).chain(trial.outages.iter().map(outage)).collect(),
+                limits: limits_of(subject),
                 end_s,
                 axis: (theme.axis)(&values),
                 tick: theme.tick,

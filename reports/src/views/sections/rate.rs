@@ -10,6 +10,7 @@ use crate::{
     views::{
         chart::{Section, section},
         curve::TITLE,
+        limits,
     },
 };
 
@@ -122,8 +123,10 @@ impl Sections<'_> {
             return None;
         }
         let title = if caption.is_empty() { TITLE.to_owned() } else { format!("{TITLE}, {caption}") };
-        let limit =
-            self.run.latency_phase().and_then(|phase| self.limit_line(None, self.run.latency_metric(&phase)));
+        let limits = match self.run.latency_phase() {
+            Some(phase) => limits::lines(self.run, None, self.run.latency_metric(&phase)),
+            None => Vec::new(),
+        };
         let id = format!("chart-rate-{index}");
         let description = "One line per system; a ring marks a system at its limit.";
         let row = |name: &String, (per_s, us): &(f64, f64)| vec![name.clone(), rate(*per_s), millis(*us)];
@@ -131,8 +134,7 @@ impl Sections<'_> {
             .iter()
             .flat_map(|curve| curve.points.iter().map(move |point| row(&curve.name, point)))
             .collect();
-        let chart =
-            Chart::new(&id, &title, description, Plot::Rates(curves)).with_widths(widths).with_limit(limit);
+        let chart = Chart::new(&id, &title, description, Plot::Rates { curves, limits }).with_widths(widths);
         Some(
             chart
                 .with_caption(caption)

@@ -3,7 +3,7 @@
 use queuebench_model::{Moment, Phase};
 use queuebench_outputs::{
     axis::Axis,
-    chart::{Backlog, Band, Chart, Ink, Line, Plot, ReplayLine, ReplayPlot, Width},
+    chart::{Backlog, Band, Chart, Ink, Limit, Line, Plot, ReplayLine, ReplayPlot, Width},
 };
 
 use super::Sections;
@@ -13,6 +13,7 @@ use crate::{
     text::{bounds, capitalized, count, millis, or_dash, rate},
     views::{
         chart::{Section, section},
+        limits,
         smoothing::smoothed_moments,
     },
     words::answer::where_messages_lie,
@@ -44,6 +45,9 @@ impl Sections<'_> {
         let counted = self.run.counted;
         let done = if counted == Counted::Messages { "delivered" } else { "completed" };
         let is_by_due_time = longest.phases.iter().any(|phase| phase.timeline.is_some());
+        let is_end_to_end = counted == Counted::Messages;
+        let rate_limits = limits::lines(self.run, None, super::rate_metric(is_end_to_end));
+        let top = Limit::values(&rate_limits).fold(highest.min(RATE_AXIS * highest_offered), f64::max);
         let plot = ReplayPlot {
             offered,
             lines,
@@ -51,7 +55,9 @@ impl Sections<'_> {
             events: self.bands(&shown).into_iter().filter(|band| band.ink == Ink::Fault).collect(),
             marks: self.marks(&shown),
             end_s: end_s(longest),
-            rate_axis: Axis::linear(0.0, 1.05 * highest.min(RATE_AXIS * highest_offered)),
+            rate_axis: Axis::linear(0.0, 1.05 * top),
+            rate_limits,
+            latency_limits: limits::lines(self.run, None, super::p95_metric(is_end_to_end)),
             rate_title: format!("{} offered and {done}", capitalized(counted.many())),
             latency_title: format!(
                 "p95, at the time when {} {}",
@@ -94,8 +100,7 @@ impl Sections<'_> {
             ["System", "From s", "Offered/s", &format!("{}/s", capitalized(done)), "p95 ms", "Backlog"];
         let rows =
             shown.iter().flat_map(|(subject, trial)| trial.moments.iter().map(|moment| row(subject, moment)));
-        let chart = Chart::new("chart-replay", TITLE, &description, Plot::Replay(plot))
-            .with_limit(self.limit_line(None, crate::views::curve::metric(counted)));
+        let chart = Chart::new("chart-replay", TITLE, &description, Plot::Replay(plot));
         let chart = chart.with_caption("").with_widths(Width::BOTH).with_data(&head, rows);
         let findings = self.run.subjects.iter().filter_map(where_messages_lie).collect();
         Some(Section { findings, ..section("replay", TITLE, &text.join(" "), "one", vec![chart])? })

@@ -1,12 +1,16 @@
 //! Throughput by number of processors, with the fitted law and the p95 of each count.
 
+use queuebench_model::Metric;
 use queuebench_outputs::chart::{CaptionedTable, Chart, Plot, ScalingPlot, Width};
 
 use super::Sections;
 use crate::{
     conclusion::Scaling,
     text::{millis, or_dash, rate, significant},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        limits,
+    },
 };
 
 /// Number of segments in the fitted curve.
@@ -49,6 +53,7 @@ impl Sections<'_> {
                 .map(|point| (point.processors.into(), point.per_s, point.p95_us))
                 .collect(),
             fitted: counts.filter_map(|count| Some((count, scaling.law?.at(count)))).collect(),
+            limits: limits::lines(self.run, Some(&scaling.phase), Metric::Throughput),
         };
         let caption = format!("{}, {}", scaling.backend, self.run.load_of(&scaling.phase));
         let chart = Chart::new(&format!("chart-scaling-{index}"), &title, description, Plot::Scaling(plot));

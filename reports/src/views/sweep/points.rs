@@ -80,6 +80,6 @@ fn cell(point: &Point, subject: &Subject, (measure, scale): &(Measure, Scale)) -
         href => format!("{}-{}", id(point), target(run, subject, &Origin::Phase(phase.clone()))),
         is_missed => run.mark(subject, phase, metric) == Mark::Missed,
         other_miss => other_miss(run, subject, phase, metric),
-        flag => flag(run, subject, phase, metric).filter(|_| !metric.is_cost()),
+        flag => if metric.is_cost() { None } else { flag(run, subject, phase, metric) },
     }
 }

@@ -1,11 +1,12 @@
 //! The tables of working consumers.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, condition::LedgerCount};
 use queuebench_outputs::chart::CaptionedTable;
 
 use crate::{
     conclusion::{Concluded, ConsumerJobs, Subject},
     text::{count, in_millis, or_dash, rate, rounded},
+    words::marks::{marked, marked_median},
 };
 
 /// Of more consumers than this, only the smallest and the largest share are shown.
@@ -33,7 +34,7 @@ pub(crate) fn consumers(run: &Concluded) -> Vec<CaptionedTable> {
                 "Until done p99",
                 "Consumers' shares in the first trial, %",
             ],
-            &|subject| run.measured_phases().iter().filter_map(|phase| times(subject, phase)).collect(),
+            &|subject| run.measured_phases().iter().filter_map(|phase| times(run, subject, phase)).collect(),
         ),
         table(
             "Deliveries to workers in all trials",
@@ -46,7 +47,9 @@ pub(crate) fn consumers(run: &Concluded) -> Vec<CaptionedTable> {
                 "Cleared without work",
                 "Done out of key order",
             ],
-            &|subject| Vec::from_iter(run.about(subject).consumer_jobs.map(deliveries)),
+            &|subject| {
+                Vec::from_iter(run.about(subject).consumer_jobs.map(|jobs| deliveries(run, subject, jobs)))
+            },
         ),
         table(
             "The consumers' timeline, as medians of the trials",
@@ -58,12 +61,14 @@ pub(crate) fn consumers(run: &Concluded) -> Vec<CaptionedTable> {
     tables
 }
 
-fn times(subject: &Subject, phase: &str) -> Option<Row> {
+fn times(run: &Concluded, subject: &Subject, phase: &str) -> Option<Row> {
     let first = subject.trials.iter().find_map(|trial| trial.phase(phase)?.consumers.as_ref())?;
-    let median = |metric| subject.median(phase, metric);
-    let mut row = vec![phase.to_owned(), or_dash(median(Metric::Received).map(rate))];
+    let median = |metric, written: fn(f64) -> String| {
+        marked_median(or_dash(subject.median(phase, metric).map(written)), run, subject, phase, metric)
+    };
+    let mut row = vec![phase.to_owned(), median(Metric::Received, rate)];
     let latencies = [Metric::WaitingP50, Metric::WaitingP99, Metric::EndToEndP50, Metric::EndToEndP99];
-    row.extend(latencies.map(|metric| or_dash(median(metric).map(in_millis))));
+    row.extend(latencies.map(|metric| median(metric, in_millis)));
     let share = |done: &u64, decimals| rounded(*done as f64 * 100.0 / first.done.max(1) as f64, decimals);
     let each = &first.done_by_consumer;
     row.push(if each.len() > SHARES_MAX {
@@ -74,10 +79,16 @@ fn times(subject: &Subject, phase: &str) -> Option<Row> {
     Some(row)
 }
 
-fn deliveries(jobs: ConsumerJobs) -> Row {
-    let counts =
-        [jobs.deliveries, jobs.done, jobs.retries, jobs.dead_lettered, jobs.duplicates, jobs.cleared];
-    counts.map(count).into_iter().chain([or_dash(jobs.done_out_of_order.map(count))]).collect()
+fn deliveries(run: &Concluded, subject: &Subject, jobs: ConsumerJobs) -> Row {
+    vec![
+        count(jobs.deliveries),
+        count(jobs.done),
+        count(jobs.retries),
+        marked(count(jobs.dead_lettered), run.count_misses_limit(subject, LedgerCount::DeadLetters)),
+        count(jobs.duplicates),
+        count(jobs.cleared),
+        or_dash(jobs.done_out_of_order.map(count)),
+    ]
 }
 
 fn periods(subject: &Subject) -> Vec<Row> {

@@ -1,16 +1,16 @@
 //! Tables of message or operation outcomes, and of backlogs.
 
-use queuebench_model::Outcome;
+use queuebench_model::{Metric, Outcome, condition::LedgerCount};
 use queuebench_outputs::chart::CaptionedTable;
 use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::{Concluded, FindingKind, ReadCount},
+    conclusion::{Concluded, FindingKind, ReadCount, Subject},
     run::{Counted, Proof},
     text::{count, significant},
     views::palette::Palette,
-    words::summary_table::delivery,
+    words::{marks::marked, summary_table::delivery},
 };
 
 /// The ledger's counts.
@@ -30,50 +30,97 @@ struct LedgerRow {
     violations: Vec<String>,
 }
 
-/// A count of the ledger and its name.
-type Field = (&'static str, ReadCount);
+/// A column of the ledger.
+#[derive(Clone, Copy)]
+struct Field {
+    title: &'static str,
+    read: ReadCount,
+    /// What a gate calls the counts that it adds up.
+    gated: &'static [LedgerCount],
+}
 
-/// The columns that apply to the run.
-fn fields(run: &Concluded) -> Vec<Field> {
-    let of_broker: [Field; 3] =
-        [("Acknowledged", |d| d.acknowledged), ("Unknown", |d| d.unknown), ("Rejected", |d| d.rejected)];
-    let of_results: [Field; 3] =
-        [("With a result", |d| d.received), ("Missing", |d| d.lost), ("Repeated", |d| d.duplicated)];
-    match run.kind.proof {
-        Proof::Calls => vec![("Succeeded", |d| d.acknowledged), ("Failed", |d| d.rejected + d.unknown)],
-        Proof::GroupOnly if run.each().any(|(_, concluded)| concluded.counts.lost > 0) => {
-            [&of_broker[..], &[("Passed", |d| d.received), ("Dead letters", |d| d.lost)]].concat()
-        }
-        Proof::GroupOnly => [&of_broker[..], &[("Passed", |d| d.received)]].concat(),
-        Proof::Results => [of_broker, of_results].concat(),
-        Proof::Ledger | Proof::ReadBack | Proof::History => fields_of_promise(run),
+impl Field {
+    const ACKNOWLEDGED: Self = Self::new("Acknowledged", |counts| counts.acknowledged, &[]);
+    const RECEIVED: Self = Self::new("Received", |counts| counts.received, &[]);
+    const LOST: Self = Self::new("Lost", |counts| counts.lost, &[LedgerCount::Lost]);
+    const DUPLICATED: Self = Self::new("Duplicated", |counts| counts.duplicated, &[LedgerCount::Duplicated]);
+    const REORDERED: Self = Self::new("Reordered", |counts| counts.reordered, &[LedgerCount::Reordered]);
+    const REDELIVERED: Self = Self::new("of these, redelivered", |counts| counts.reordered_redelivered, &[]);
+    const UNKNOWN: Self = Self::new("Unknown", |counts| counts.unknown, &[LedgerCount::Unknown]);
+    const REJECTED: Self = Self::new("Rejected", |counts| counts.rejected, &[LedgerCount::Rejected]);
+    const FAILED: Self = Self::new(
+        "Failed",
+        |counts| counts.rejected + counts.unknown,
+        &[LedgerCount::Rejected, LedgerCount::Unknown],
+    );
+    const CORRUPTED: Self = Self::new("Corrupted", |counts| counts.corrupted, &[LedgerCount::Corrupted]);
+    const STRAY: Self = Self::new("Stray", |counts| counts.stray, &[LedgerCount::Stray]);
+    const RESURRECTED: Self = Self::new("Resurrected", |counts| counts.resurrected, &[]);
+
+    const fn new(title: &'static str, read: ReadCount, gated: &'static [LedgerCount]) -> Self {
+        Self { title, read, gated }
+    }
+
+    fn called(self, title: &'static str) -> Self {
+        Self { title, ..self }
+    }
+
+    fn occurs_in(self, run: &Concluded) -> bool {
+        run.each().any(|(_, concluded)| (self.read)(&concluded.counts) > 0)
+    }
+
+    fn cell(self, run: &Concluded, subject: &Subject) -> String {
+        let is_missed = self.gated.iter().any(|count| run.count_misses_limit(subject, *count));
+        marked(count((self.read)(&run.about(subject).counts)), is_missed)
     }
 }
 
-fn fields_of_promise(run: &Concluded) -> Vec<Field> {
-    let occurs = |count: ReadCount| run.each().any(|(_, concluded)| count(&concluded.counts) > 0);
-    let of_operations: [(bool, Field); 5] = [
-        (true, ("Done", |d| d.acknowledged)),
-        (true, ("Refused", |d| d.rejected)),
-        (true, ("Unknown", |d| d.unknown)),
-        (true, ("Writes lost", |d| d.lost)),
-        (run.kind.proof == Proof::ReadBack, ("Wrong responses", |d| d.corrupted)),
+/// The columns that apply to the run.
+fn fields(run: &Concluded) -> Vec<Field> {
+    let mut fields = vec![Field::ACKNOWLEDGED, Field::UNKNOWN, Field::REJECTED];
+    match run.kind.proof {
+        Proof::Calls => return vec![Field::ACKNOWLEDGED.called("Succeeded"), Field::FAILED],
+        Proof::GroupOnly => {
+            fields.push(Field::RECEIVED.called("Passed"));
+            if Field::LOST.occurs_in(run) {
+                fields.push(Field::LOST.called("Dead letters"));
+            }
+        }
+        Proof::Results => fields.extend([
+            Field::RECEIVED.called("With a result"),
+            Field::LOST.called("Missing"),
+            Field::DUPLICATED.called("Repeated"),
+        ]),
+        _ if run.counted == Counted::Operations => return fields_of_operations(run),
+        Proof::Ledger | Proof::ReadBack | Proof::History => return fields_of_messages(run),
+    }
+    fields
+}
+
+fn fields_of_operations(run: &Concluded) -> Vec<Field> {
+    let mut fields = vec![
+        Field::ACKNOWLEDGED.called("Done"),
+        Field::REJECTED.called("Refused"),
+        Field::UNKNOWN,
+        Field::LOST.called("Writes lost"),
     ];
-    let of_messages: [(bool, Field); 11] = [
-        (true, ("Acknowledged", |d| d.acknowledged)),
-        (true, ("Received", |d| d.received)),
-        (true, ("Lost", |d| d.lost)),
-        (true, ("Duplicated", |d| d.duplicated)),
-        (true, ("Reordered", |d| d.reordered)),
-        (occurs(|d| d.reordered_redelivered), ("of these, redelivered", |d| d.reordered_redelivered)),
-        (true, ("Unknown", |d| d.unknown)),
-        (true, ("Rejected", |d| d.rejected)),
-        (true, ("Corrupted", |d| d.corrupted)),
-        (true, ("Stray", |d| d.stray)),
-        (occurs(|d| d.resurrected), ("Resurrected", |d| d.resurrected)),
-    ];
-    let all = if run.counted == Counted::Operations { &of_operations[..] } else { &of_messages };
-    all.iter().filter(|(applies, _)| *applies).map(|(_, field)| *field).collect()
+    if run.kind.proof == Proof::ReadBack {
+        fields.push(Field::CORRUPTED.called("Wrong responses"));
+    }
+    fields
+}
+
+fn fields_of_messages(run: &Concluded) -> Vec<Field> {
+    let mut fields =
+        vec![Field::ACKNOWLEDGED, Field::RECEIVED, Field::LOST, Field::DUPLICATED, Field::REORDERED];
+    if Field::REDELIVERED.occurs_in(run) {
+        fields.push(Field::REDELIVERED);
+    }
+    fields.extend([Field::UNKNOWN, Field::REJECTED, Field::CORRUPTED, Field::STRAY]);
+    if Field::RESURRECTED.occurs_in(run) {
+        fields.push(Field::RESURRECTED);
+    }
+    fields
 }
 
 pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
@@ -92,7 +139,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
             let excuses = excuses.into_iter().filter_map(|kind| run.finding(subject, kind));
             LedgerRow {
                 subject: name(subject, palette),
-                counts: fields.iter().map(|(_, field)| count(field(&concluded.counts))).collect(),
+                counts: fields.iter().map(|field| field.cell(run, subject)).collect(),
                 promise: promise(run, subject),
                 verdict: match concluded.outcome {
                     _ if !subject.kind.has_promise => delivery(run, subject),
@@ -112,7 +159,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
         })
         .collect();
     Ledger {
-        head: fields.iter().map(|(title, _)| *title).collect(),
+        head: fields.iter().map(|field| field.title).collect(),
         rows,
         has_promises: run.kind.has_promise,
     }
@@ -128,13 +175,18 @@ pub(crate) fn backlog(run: &Concluded) -> Option<CaptionedTable> {
         .map(|(subject, trial, backlog)| {
             let if_drained =
                 |figure: String| if backlog.time_to_parity_s > 0.0 { figure } else { "–".to_owned() };
+            let drain_us = backlog.time_to_parity_s * 1e6;
+            let is_missed = run
+                .measured_phases()
+                .iter()
+                .any(|phase| run.misses_limit(subject, phase, Metric::DrainTime, drain_us));
             vec![
                 subject.name.clone(),
                 (trial.index + 1).to_string(),
                 count(backlog.messages),
                 format!("{} s", significant(backlog.build_s, 3)),
                 if_drained(format!("{}/s", significant(backlog.drain_per_s, 3))),
-                if_drained(format!("{} s", significant(backlog.time_to_parity_s, 3))),
+                marked(if_drained(format!("{} s", significant(backlog.time_to_parity_s, 3))), is_missed),
             ]
         })
         .collect();

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     axis::{Axis, latency_tick, percent_tick, rate_tick},
-    chart::{Curve, Width},
+    chart::{Curve, Limit, Width},
 };
 
 /// Minimum distance between two labels.
@@ -44,23 +44,17 @@ pub(super) fn percentiles(
     caption: &Caption<'_>,
     curves: &[Curve],
     highest: f64,
-    limit: Option<&(f64, String)>,
+    limits: &[Limit],
     width: Width,
 ) -> String {
     let y = Axis::decades(
-        curves
-            .iter()
-            .flat_map(|curve| &curve.points)
-            .map(|(_, us)| *us)
-            .chain(limit.map(|(value, _)| *value)),
+        curves.iter().flat_map(|curve| &curve.points).map(|(_, us)| *us).chain(Limit::values(limits)),
     );
     let axes = (Axis::percentiles(highest), y);
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
         sheet.x_axis(&sheet.x.ticks(8), percent_tick);
         sheet.y_axis(&sheet.y.ticks(7), latency_tick);
-        if let Some((value, label)) = limit {
-            sheet.limit(*value, label);
-        }
+        sheet.limits(limits);
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 2.0, curve.opacity);
         }
@@ -69,22 +63,15 @@ pub(super) fn percentiles(
 }
 
 /// Latency against rate; points are (messages per second, µs).
-pub(super) fn rates(
-    caption: &Caption<'_>,
-    curves: &[Curve],
-    limit: Option<&(f64, String)>,
-    width: Width,
-) -> String {
+pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limits: &[Limit], width: Width) -> String {
     let all = || curves.iter().flat_map(|curve| &curve.points);
-    let latencies = all().map(|(_, us)| *us).chain(limit.map(|(value, _)| *value));
+    let latencies = all().map(|(_, us)| *us).chain(Limit::values(limits));
     let axes = (Axis::for_values(all().map(|(rate, _)| *rate)), Axis::decades(latencies));
     chart(caption, Size { height: 260, ..width.size() }, margin(curves, width), axes, |sheet| {
         let most = if width == Width::Wide { 8 } else { 4 };
         sheet.x_axis(&sheet.x.ticks(most), rate_tick);
         sheet.y_axis(&sheet.y.ticks(7), latency_tick);
-        if let Some((value, label)) = limit {
-            sheet.limit(*value, label);
-        }
+        sheet.limits(limits);
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6);
             // A curve with many points shows time windows and should read as one line.
@@ -169,7 +156,7 @@ mod tests {
                 )
             });
             let caption = Caption { id: "a", title: "", description: "" };
-            percentiles(&caption, &curves, 0.999, None, Width::Wide).contains(r#"opacity="0.5" points"#)
+            percentiles(&caption, &curves, 0.999, &[], Width::Wide).contains(r#"opacity="0.5" points"#)
         };
         assert_eq!([0.999, 0.9].map(has_connector), [true, false]);
     }

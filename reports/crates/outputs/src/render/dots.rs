@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     axis::Axis,
-    chart::{Dot, Dots, Ink, Width},
+    chart::{Dot, Dots, Ink, Limit, Width},
 };
 
 /// At this width, 12 px text renders at 12 px or slightly more, both on a third of a wide page and on a phone.
@@ -16,9 +16,11 @@ const WIDTH: u32 = 344;
 /// The same for a quarter of a wide page.
 const SMALL_WIDTH: u32 = 280;
 const ROW: f64 = 23.0;
+/// The label of each limit has a row of its own above the plot.
+const LIMIT_ROW: f64 = 14.0;
 
 pub(super) fn draw(caption: &Caption<'_>, plot: &Dots, page: Width) -> String {
-    let Dots { rows, headings, limit, in_a_row, axis, tick } = plot;
+    let Dots { rows, headings, limits, in_a_row, axis, tick } = plot;
     let width = match in_a_row {
         4 => SMALL_WIDTH,
         3 => WIDTH,
@@ -29,7 +31,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &Dots, page: Width) -> String {
     let mut margin = Margin {
         left: label + 12.0,
         right: 14.0,
-        top: if limit.is_some() { 22.0 } else { 4.0 },
+        top: if limits.is_empty() { 4.0 } else { 8.0 + LIMIT_ROW * limits.len() as f64 },
         bottom: 24.0,
     };
     let marks = rows.iter().filter_map(|row| {
@@ -37,19 +39,27 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &Dots, page: Width) -> String {
         Some((low.min(median), high.max(median), row.text.as_str()))
     });
     // Beside its mark, a figure could stand on the wrong side of the limit.
-    let figures = match limit {
-        Some(_) => ValueLabels::column(&mut margin, marks),
-        None => ValueLabels::place(axis, width, &mut margin, marks),
+    let figures = if limits.is_empty() {
+        ValueLabels::place(axis, width, &mut margin, marks)
+    } else {
+        ValueLabels::column(&mut margin, marks)
     };
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a few hundred pixels")]
     let size = Size { width, height: (rows_high + margin.top + margin.bottom) as u32 };
     chart(caption, size, margin, (axis.clone(), Axis::linear(0.0, 1.0)), |sheet| {
         sheet.x_axis(&sheet.x.ticks(if width > WIDTH { 7 } else { 4 }), *tick);
-        if let Some((limit, label)) = limit {
-            let x = sheet.x_of(*limit);
+        for (row, Limit { value, label }) in limits.iter().enumerate() {
+            let x = sheet.x_of(*value);
             sheet.segment((x, sheet.top - 4.0), (x, sheet.bottom), Ink::Text, 1.5);
-            let middle = x.min(f64::from(width) - bold_width(label) / 2.0);
-            sheet.text((middle, sheet.top - 9.0), HPos::Center, Ink::Text, true, label);
+            let half = bold_width(label) / 2.0;
+            let middle = x.min(f64::from(width) - half).max(half);
+            sheet.text(
+                (middle, sheet.top - 9.0 - LIMIT_ROW * row as f64),
+                HPos::Center,
+                Ink::Text,
+                true,
+                label,
+            );
         }
         let mut y = margin.top + ROW / 2.0;
         for (index, row) in rows.iter().enumerate() {
@@ -58,7 +68,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &Dots, page: Width) -> String {
                 sheet.text((0.0, y + 5.0), HPos::Left, Ink::Dim, false, heading);
                 y += ROW;
             }
-            if limit.is_some() {
+            if !limits.is_empty() {
                 sheet.segment((sheet.left, y), (sheet.right, y), Ink::Grid, 1.0);
             }
             draw_row(sheet, row, figures, y);

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     axis::{Axis, Tick, count_tick, latency_tick},
-    chart::{Curve, Ink, LoadCurve, LoadLine, LoadPoint, Width},
+    chart::{Curve, Ink, Limit, LoadCurve, LoadLine, LoadPoint, Width},
     numbers::{bounds, magnitude, rate},
 };
 
@@ -58,7 +58,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
     };
     let axes = (
         Axis::log(lowest / 1.15, highest * 1.15),
-        Axis::decades(points().flat_map(drawn).chain(plot.limit_us)),
+        Axis::decades(points().flat_map(drawn).chain(Limit::values(&plot.limits))),
     );
     let is_crowded = width == Width::Narrow && plot.lines.len() > NARROW_NAMES_MAX;
     let (in_legend, at_points) = plot.lines.split_at(if is_crowded { plot.lines.len() } else { 0 });
@@ -78,9 +78,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
             false,
             &plot.rate_title,
         );
-        if let Some(limit) = plot.limit_us {
-            sheet.limit(limit, &format!("limit {}", latency_tick(limit)));
-        }
+        sheet.limits(&plot.limits);
         for line in &plot.lines {
             band(sheet, line);
         }

@@ -28,6 +28,11 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &Parts) -> String {
         let mut y = MARGIN.top + ROW / 2.0;
         for part in parts {
             sheet.text((MARGIN.left - 8.0, y + 4.0), HPos::Right, Ink::Dim, false, part.name);
+            for limit in &part.limits {
+                let x = sheet.x_of(limit.value);
+                sheet.segment((x, y - 10.0), (x, y + 10.0), Ink::Text, 1.5);
+                sheet.hint((x, y), std::slice::from_ref(&limit.label));
+            }
             if let Some((us, text)) = &part.us
                 && us[2].is_finite()
             {

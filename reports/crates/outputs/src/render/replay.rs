@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
-    chart::{Band, Curve, Ink, Line, ReplayPlot, Width},
+    chart::{Band, Curve, Ink, Limit, Line, ReplayPlot, Width},
     numbers::rate,
 };
 
@@ -27,12 +27,7 @@ const AXIS_HEIGHT: f64 = 24.0;
 const NAME_WIDTH_MIN: f64 = 40.0;
 const BACKLOG_OPACITY: f64 = 0.13;
 
-pub(super) fn draw(
-    caption: &Caption<'_>,
-    plot: &ReplayPlot,
-    limit: Option<&(f64, String)>,
-    width: Width,
-) -> String {
+pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> String {
     let end = |name: &str, line: &Line| {
         Some(Curve::new(name.to_owned(), line.ink, vec![*line.pieces.last()?.last()?]))
     };
@@ -52,7 +47,10 @@ pub(super) fn draw(
     let right = curves::margin(&names, width).right.max(curves::margin(&offered, width).right);
     let margin = Margin { left: widest_tick + 8.0, right, top, bottom };
     let latency_axis = Axis::decades(
-        plot.lines.iter().flat_map(|line| line.latency_us.values()).chain(limit.map(|(value, _)| *value)),
+        plot.lines
+            .iter()
+            .flat_map(|line| line.latency_us.values())
+            .chain(Limit::values(&plot.latency_limits)),
     );
 
     chart(caption, size, margin, (Axis::linear(0.0, plot.end_s), latency_axis.clone()), |sheet| {
@@ -63,9 +61,8 @@ pub(super) fn draw(
         time_axis(sheet, if is_wide { 12 } else { 4 });
         rates.y_axis(&rates.y.ticks(3), tick);
         latencies.y_axis(&latencies.y.ticks(5), latency_tick);
-        if let Some((value, label)) = limit {
-            latencies.limit(*value, label);
-        }
+        rates.limits(&plot.rate_limits);
+        latencies.limits(&plot.latency_limits);
         for line in &plot.lines {
             for corners in line.backlog.iter().flat_map(|backlog| &backlog.areas) {
                 rates.area(corners.clone(), line.rate_per_s.ink, BACKLOG_OPACITY);

@@ -5,7 +5,7 @@ use plotters::style::text_anchor::HPos;
 use super::sheet::{Caption, Margin, Sheet, Size, chart, text_width};
 use crate::{
     axis::{Axis, rate_tick, trimmed},
-    chart::{Ink, ScalingPlot, Width},
+    chart::{Ink, Limit, ScalingPlot, Width},
     numbers::significant,
 };
 
@@ -17,16 +17,17 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ScalingPlot, width: Width) -> S
         Width::Wide => Size { width: 1080, height: 320 },
         Width::Narrow => Size { width: 344, height: 280 },
     };
-    let ScalingPlot { ink, points, fitted } = plot;
+    let ScalingPlot { ink, points, fitted, limits } = plot;
     let most = points.last().map_or(1.0, |(count, ..)| *count);
     let rates = points.iter().map(|(_, per_s, _)| *per_s).chain(fitted.iter().map(|(_, per_s)| *per_s));
-    let highest = rates.fold(0.0, f64::max);
+    let highest = rates.chain(Limit::values(limits)).fold(0.0, f64::max);
     let axes = (Axis::linear(0.0, most * 1.08), Axis::linear(0.0, highest * 1.25));
     let margin = Margin { left: 58.0, right: 24.0, top: 10.0, bottom: 24.0 };
     chart(caption, size, margin, axes, |sheet: &Sheet<'_>| {
         let counts: Vec<f64> = points.iter().map(|(count, ..)| *count).collect();
         sheet.x_axis(&counts, trimmed);
         sheet.y_axis(&sheet.y.ticks(5), rate_tick);
+        sheet.limits(limits);
         if !fitted.is_empty() {
             sheet.curve(fitted.clone(), *ink, 1.5, 0.6);
         }

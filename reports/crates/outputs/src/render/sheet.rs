@@ -23,7 +23,7 @@ use super::{
 use crate::xml::escape;
 use crate::{
     axis::{Axis, Tick},
-    chart::{Ink, Line},
+    chart::{Ink, Limit, Line},
 };
 
 /// plotters fails only if its backend does or is borrowed twice, and neither happens with a [`Canvas`].
@@ -151,13 +151,25 @@ impl Sheet<'_> {
         }
     }
 
-    /// A labelled line across the chart, at a value of the y axis.
-    pub(super) fn limit(&self, value: f64, label: &str) {
-        let y = self.y_of(value);
-        self.segment((self.left, y), (self.right, y), Ink::Neutral, 1.5);
-        // At the top, the label would meet what stands above the chart.
-        let baseline = if y - self.top < 16.0 { y + 14.0 } else { y - 6.0 };
-        self.text((self.left + 6.0, baseline), HPos::Left, Ink::Text, false, label);
+    /// Labelled lines across the chart, at values of the y axis.
+    pub(super) fn limits(&self, limits: &[Limit]) {
+        self.limits_labelled_on(HPos::Left, limits);
+    }
+
+    pub(super) fn limits_labelled_on(&self, side: HPos, limits: &[Limit]) {
+        const LABEL_HEIGHT: f64 = 14.0;
+        let mut baselines = Vec::new();
+        for limit in limits {
+            let y = self.y_of(limit.value);
+            self.segment((self.left, y), (self.right, y), Ink::Neutral, 1.5);
+            // At the top, the label would meet what stands above the chart.
+            baselines.push(if y - self.top < 16.0 { y + LABEL_HEIGHT } else { y - 6.0 });
+        }
+        let x = if matches!(side, HPos::Right) { self.right } else { self.left + 6.0 };
+        let baselines = spread_labels(&baselines, LABEL_HEIGHT, self.top, self.bottom - 4.0);
+        for (limit, baseline) in limits.iter().zip(baselines) {
+            self.text((x, baseline), side, Ink::Text, false, &limit.label);
+        }
     }
 
     /// A line over time, with its gaps.

@@ -52,12 +52,8 @@ pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String
             for area in &panel.areas {
                 part.area(area.corners.clone(), area.ink, area.opacity);
             }
-            if let Some((value, label)) = &panel.limit {
-                // On the left, its label would meet the panel's title, or a latency that rises.
-                let y = part.y_of(*value);
-                part.segment((part.left, y), (part.right, y), Ink::Neutral, 1.5);
-                part.text((part.right, y - 6.0), HPos::Right, Ink::Text, false, label);
-            }
+            // On the left, a label would meet the panel's title, or a latency that rises.
+            part.limits_labelled_on(HPos::Right, &panel.limits);
             panel.lines.iter().for_each(|line| part.line(line));
             labels(&part, &panel.labels, width);
             part.text(

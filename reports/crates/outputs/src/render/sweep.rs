@@ -44,9 +44,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &SweepPlot, width: Width) -> Str
     chart(caption, size, margin, (Axis::linear(-PADDING, 1.0 + PADDING), plot.axis.clone()), |sheet| {
         x_axis(sheet, plot);
         sheet.y_axis(&sheet.y.ticks(6), plot.tick);
-        if let Some(limit) = plot.limit {
-            sheet.limit(limit, &format!("limit {}", (plot.tick)(limit)));
-        }
+        sheet.limits(&plot.limits);
         for (line, &Curve { ink, .. }) in marks.iter().zip(&curves) {
             // A point without a figure leaves a gap.
             for stretch in

@@ -16,12 +16,8 @@ const SIZE: Size = Size { width: 288, height: 176 };
 const MARGIN: Margin = Margin { left: 52.0, right: 12.0, top: 32.0, bottom: 22.0 };
 
 /// Draws one chart on axes that it shares with the others.
-pub(super) fn draw(caption: &Caption<'_>, panel: &Panel, limit: Option<&(f64, String)>) -> String {
-    let axis = match limit {
-        Some((value, _)) => Axis::decades([panel.axis.low, panel.axis.high, *value]),
-        None => panel.axis.clone(),
-    };
-    chart(caption, SIZE, MARGIN, (Axis::linear(0.0, panel.end_s), axis), |sheet| {
+pub(super) fn draw(caption: &Caption<'_>, panel: &Panel) -> String {
+    chart(caption, SIZE, MARGIN, (Axis::linear(0.0, panel.end_s), panel.axis.clone()), |sheet| {
         bands(sheet, panel);
         sheet.y_axis(&sheet.y.ticks(5), panel.tick);
         for seconds in sheet.x.ticks(4) {
@@ -30,9 +26,7 @@ pub(super) fn draw(caption: &Caption<'_>, panel: &Panel, limit: Option<&(f64, St
             let x = x.min(f64::from(SIZE.width) - text_width(&word) / 2.0);
             sheet.text((x, sheet.bottom + 17.0), HPos::Center, Ink::Dim, false, &word);
         }
-        if let Some((value, label)) = limit {
-            sheet.limit(*value, label);
-        }
+        sheet.limits(&panel.limits);
         panel.lines.iter().for_each(|line| sheet.line(line));
         fault_words(sheet, panel);
         sheet.text((MARGIN.left, 12.0), HPos::Left, panel.ink, true, &shortened(&panel.name, 200.0));

@@ -14,13 +14,7 @@ use crate::{
 };
 
 impl Timeline {
-    pub(super) fn draw(&self, caption: &Caption<'_>, limit: Option<&(f64, String)>, width: Width) -> String {
-        let axis = match limit {
-            Some((value, _)) => {
-                Axis::for_values(self.lines.iter().flat_map(|(_, line)| line.values()).chain([*value]))
-            }
-            None => self.axis.clone(),
-        };
+    pub(super) fn draw(&self, caption: &Caption<'_>, width: Width) -> String {
         let end = |(name, line): &(String, Line)| {
             Some(Curve::new(name.clone(), line.ink, vec![*line.pieces.last()?.last()?]))
         };
@@ -35,15 +29,13 @@ impl Timeline {
             ..curves::margin(&ends, width)
         };
         margin.bottom += f64::from(below);
-        chart(caption, size, margin, (Axis::linear(0.0, self.end_s), axis), |sheet| {
+        chart(caption, size, margin, (Axis::linear(0.0, self.end_s), self.axis.clone()), |sheet| {
             self.draw_bands(sheet, size.width.into());
             sheet.y_axis(&sheet.y.ticks(6), self.tick);
             sheet.x_axis(&sheet.x.ticks(if width == Width::Wide { 8 } else { 4 }), |s| {
                 format!("{} s", trimmed(s))
             });
-            if let Some((value, label)) = limit {
-                sheet.limit(*value, label);
-            }
+            sheet.limits(&self.limits);
             self.lines.iter().for_each(|(_, line)| sheet.line(line));
             curves::labels(sheet, &ends, width);
             marks::draw(sheet, &self.marks, size.width.into());

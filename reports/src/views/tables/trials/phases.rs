@@ -4,7 +4,7 @@ use queuebench_model::{Hold, KeptUp, LoadVerdict, Metric, Model, Phase, Unit};
 
 use super::{Cell, Group, Row, Trials, target};
 use crate::{
-    conclusion::{Concluded, Origin, Subject},
+    conclusion::{Concluded, Mark, Origin, Subject},
     run::Counted,
     text::{Scale, count, or_dash, rate, significant, span},
     views::{palette::Palette, tables::name},
@@ -137,12 +137,15 @@ impl Table<'_> {
             let range = range_cell(self.run, subject, phase, *metric);
             let range =
                 range.filter(|text| text == FAILED || *scale == column_scale(self.run, phase, *metric));
-            or_dash(range.or_else(|| Some(scale.figure(&subject.figure(phase, *metric)?).value)))
+            Cell {
+                text: or_dash(range.or_else(|| Some(scale.figure(&subject.figure(phase, *metric)?).value))),
+                is_missed: self.run.mark(subject, phase, *metric) == Mark::Missed,
+            }
         };
-        let mut texts = vec![String::new()];
-        texts.extend(self.columns.iter().map(median));
-        texts.extend([String::new(), String::new()]);
-        Row::plain("median".to_owned(), texts).shown_above()
+        let mut cells = vec![Cell::default()];
+        cells.extend(self.columns.iter().map(median));
+        cells.extend([Cell::default(), Cell::default()]);
+        Row { title: "median".to_owned(), cells, is_shown_above: true }
     }
 
     fn soak_test(&self, subject: &Subject, hold: &Hold) -> Row {

@@ -107,30 +107,6 @@ fn the_mark_stands_on_the_trial_that_missed_and_not_on_a_median_that_passes() {
 }
 
 #[test]
-fn a_chart_of_a_limited_metric_draws_the_limit() {
-    let (mut run, histograms) = sample::run();
-    add_gate(&mut run, "p95 < 500ms", None);
-    let page = html(&run, &histograms).unwrap();
-    for chart in
-        ["chart-latency-0", "chart-end-to-end-0", "chart-percentiles-0", "chart-rate-0", "chart-time-0"]
-    {
-        let drawn =
-            page.split_once(&format!("<title id=\"{chart}")).unwrap_or_else(|| panic!("no {chart}")).1;
-        assert!(drawn.split_once("</svg>").unwrap().0.contains("500 ms</text>"), "{chart}");
-    }
-}
-
-#[test]
-fn of_several_limits_a_chart_draws_the_strictest_and_says_whose_it_is() {
-    let (mut run, histograms) = sample::run();
-    for gate in ["p95 < 500ms", "nats.*.p95 < 200ms", "p95 < 900ms"] {
-        add_gate(&mut run, gate, None);
-    }
-    let page = html(&run, &histograms).unwrap();
-    assert!(page.contains("limit 200 ms for nats</text>") && !page.contains("limit 500 ms"));
-}
-
-#[test]
 fn a_metric_that_missed_its_limit_gets_a_column() {
     let (mut run, _) = sample::run();
     add_gate(&mut run, "nats.steady-10k.p99.9 < 1us", None);
@@ -140,14 +116,4 @@ fn a_metric_that_missed_its_limit_gets_a_column() {
     follow_figures(&page);
     let terminal = crate::terminal::summary_within(&run, None, 100);
     assert!(terminal.lines().any(|line| line.starts_with("  nats") && line.contains("✗ ")), "{terminal}");
-}
-
-#[test]
-fn a_comparison_marks_and_draws_the_limit() {
-    let (before, none) = (sample::run().0, Histograms::default());
-    let mut after = before.clone();
-    add_gate(&mut after, "nats.steady-10k.p99 < 100us", None);
-    let page = html_runs(&[(&before, &none), (&after, &none)]).unwrap();
-    assert_eq!(page.matches("<td class=\"left bad\">").count(), 1);
-    assert!(page.contains("limit 100 µs for nats</text>"));
 }

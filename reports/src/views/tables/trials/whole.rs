@@ -1,6 +1,8 @@
 //! The figures that belong to a whole trial and to no phase: its backlog, and what a user's program cost.
 
-use super::{Group, Row, Trials, target};
+use queuebench_model::Metric;
+
+use super::{Cell, Group, Row, Trials, target};
 use crate::{
     conclusion::{Concluded, Origin, Subject, TrialSeries},
     text::{count, or_dash, span},
@@ -8,22 +10,38 @@ use crate::{
     words::columns::{BacklogColumn, Column, LagColumn},
 };
 
+const TITLE: &str = "As a whole";
+
 pub(super) fn table(run: &Concluded, palette: &Palette) -> Trials {
     let mut columns = Column::all(run, &|_| false);
     columns.retain(|column| matches!(column, Column::Backlog(_) | Column::Lag(_) | Column::Program(_)));
     let mut groups = Vec::new();
-    for subject in run.subjects.iter().filter(|_| !columns.is_empty()) {
-        let row = |trial: &TrialSeries| {
-            let texts = columns.iter().map(|column| or_dash(in_trial(column, trial)));
-            Row::plain(format!("trial {}", trial.index + 1), texts)
+    if columns.is_empty() {
+        return Trials { title: TITLE, head: Vec::new(), groups };
+    }
+    for subject in &run.subjects {
+        let mut rows = Vec::new();
+        for trial in &subject.trials {
+            let cell = |column| Cell {
+                text: or_dash(in_trial(column, trial)),
+                is_missed: misses_limit(run, subject, column, trial),
+            };
+            let cells = columns.iter().map(cell).collect();
+            rows.push(Row { title: format!("trial {}", trial.index + 1), cells, is_shown_above: false });
+        }
+        let cell = |column: &Column| Cell {
+            text: or_dash(in_all_trials(run, subject, column)),
+            is_missed: column.is_missed(run, subject),
         };
-        let mut rows = Vec::from_iter(subject.trials.iter().map(row));
-        let texts = columns.iter().map(|column| or_dash(in_all_trials(run, subject, column)));
-        rows.push(Row::plain("all trials".to_owned(), texts).shown_above());
+        rows.push(Row {
+            title: "all trials".to_owned(),
+            cells: columns.iter().map(cell).collect(),
+            is_shown_above: true,
+        });
         let id = target(run, subject, &Origin::WholeTrials);
         groups.push(Group { id, subject: name(subject, palette), label: String::new(), rows });
     }
-    Trials { title: "As a whole", head: columns.iter().filter_map(heading).collect(), groups }
+    Trials { title: TITLE, head: columns.iter().filter_map(heading).collect(), groups }
 }
 
 fn heading(column: &Column) -> Option<String> {
@@ -35,20 +53,32 @@ fn heading(column: &Column) -> Option<String> {
     }
 }
 
-fn in_trial(column: &Column, trial: &TrialSeries) -> Option<String> {
-    let backlog = trial.largest_backlog.as_ref();
+/// `None` unless the column has the largest backlog or lag.
+fn largest_in_trial(column: &Column, trial: &TrialSeries) -> Option<u64> {
     match column {
-        Column::Backlog(BacklogColumn::Largest) => Some(count(backlog?.largest_backlog)),
-        Column::Backlog(BacklogColumn::CaughtUp) => {
-            Some(backlog?.catch_up_s.map_or("not yet".to_owned(), span))
+        Column::Lag(LagColumn::Largest) if let Some(group) = &trial.service.as_ref()?.group => {
+            Some(group.largest_lag)
         }
-        Column::Lag(LagColumn::Largest) => match &trial.service.as_ref()?.group {
-            Some(group) => Some(count(group.largest_lag)),
-            None => Some(count(backlog?.largest_backlog)),
-        },
+        Column::Lag(LagColumn::Largest) | Column::Backlog(BacklogColumn::Largest) => {
+            Some(trial.largest_backlog.as_ref()?.largest_backlog)
+        }
+        _ => None,
+    }
+}
+
+fn misses_limit(run: &Concluded, subject: &Subject, column: &Column, trial: &TrialSeries) -> bool {
+    let Some(largest) = largest_in_trial(column, trial) else { return false };
+    run.measured_phases().iter().any(|phase| run.misses_limit(subject, phase, Metric::Lag, largest as f64))
+}
+
+fn in_trial(column: &Column, trial: &TrialSeries) -> Option<String> {
+    match column {
+        Column::Backlog(BacklogColumn::CaughtUp) => {
+            Some(trial.largest_backlog.as_ref()?.catch_up_s.map_or("not yet".to_owned(), span))
+        }
         Column::Lag(LagColumn::CaughtUp) => trial.service.as_ref()?.catch_up_s.map(span),
         Column::Program(column) => column.in_trial(trial.program_usage?),
-        _ => None,
+        _ => largest_in_trial(column, trial).map(count),
     }
 }
 

@@ -1,0 +1,72 @@
+//! The labelled lines that a chart draws at the user's limits.
+
+use queuebench_model::{Metric, Unit};
+use queuebench_outputs::{axis::latency_tick, chart::Limit};
+
+use crate::{
+    conclusion::{Concluded, DrawnLimit, Subject},
+    text::{Scale, and},
+};
+
+/// For a chart of one metric, in one phase or in all.
+pub(super) fn lines(run: &Concluded, phase: Option<&str>, metric: Metric) -> Vec<Limit> {
+    run.drawn_limits(phase, metric).iter().map(line).collect()
+}
+
+/// For a chart of every percentile of the latency to which `like` belongs.
+pub(super) fn lines_of_percentiles(run: &Concluded, phase: Option<&str>, like: Metric) -> Vec<Limit> {
+    let mut metrics = Vec::new();
+    for (metric, _) in run.limited_metrics() {
+        let is_alike = if like.is_end_to_end() { metric.is_end_to_end() } else { metric.is_response_time() };
+        if is_alike && !metrics.contains(&metric) {
+            metrics.push(metric);
+        }
+    }
+    let drawn = metrics.into_iter().flat_map(|metric| run.drawn_limits(phase, metric));
+    drawn.map(|limit| line_with_metric(&limit)).collect()
+}
+
+/// For a chart of one subject.
+pub(super) fn lines_of_subject(
+    run: &Concluded,
+    subject: &Subject,
+    phase: Option<&str>,
+    metrics: &[Metric],
+) -> Vec<Limit> {
+    let drawn = metrics.iter().flat_map(|metric| run.drawn_limits(phase, *metric));
+    let own = drawn.filter_map(|limit| limit.of_subject(&subject.name));
+    own.map(|limit| if metrics.len() > 1 { line_with_metric(&limit) } else { line(&limit) }).collect()
+}
+
+/// Like `limit 10 ms for redis`.
+pub(super) fn line(limit: &DrawnLimit) -> Limit {
+    Limit { value: limit.value, label: format!("limit {}{}", amount(limit), scope(limit)) }
+}
+
+/// Like `limit of end to end p99 for redis: 10 ms`, for a chart of several metrics.
+fn line_with_metric(limit: &DrawnLimit) -> Limit {
+    let label = format!("limit of {}{}: {}", limit.metric.title(), scope(limit), amount(limit));
+    Limit { value: limit.value, label }
+}
+
+fn amount(limit: &DrawnLimit) -> String {
+    match limit.metric.unit() {
+        Unit::Microseconds => latency_tick(limit.value),
+        unit => Scale::alone(unit, limit.value),
+    }
+}
+
+/// Like ` for redis in sale`. Empty if the limit holds for all that a chart shows.
+fn scope(limit: &DrawnLimit) -> String {
+    let mut scope = String::new();
+    if !limit.subjects.is_empty() {
+        scope += &format!(" for {}", and(&limit.subjects));
+    }
+    if let Some(phase) = &limit.phase {
+        scope += &format!(" in {phase}");
+    }
+    scope
+}
+
+#[cfg(test)]
+mod tests;
