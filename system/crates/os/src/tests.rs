@@ -87,7 +87,8 @@ fn both_sides_read_the_same_cpu_time_and_memory() {
     let (linux, portable) =
         (crate::linux::process::of_each(&pid)[0], crate::portable::process::of_each(&pid)[0]);
     child.wait().unwrap();
-    assert!(!linux.cpu.is_zero() && linux.cpu.abs_diff(portable.cpu) <= Duration::from_millis(10));
+    // The portable side has whole ticks of user time and of system time.
+    assert!(!linux.cpu.is_zero() && linux.cpu.abs_diff(portable.cpu) <= Duration::from_millis(20));
     // Linux's two files count the pages of the last moments differently.
     assert!(linux.resident_bytes.abs_diff(portable.resident_bytes) < 1 << 20, "{linux:?} {portable:?}");
 }

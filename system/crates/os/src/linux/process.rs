@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use procfs::process::Stat;
 
@@ -24,10 +25,26 @@ fn of_stat(stat: &Stat) -> Process {
         parent: stat.ppid,
         start: stat.starttime,
         has_ended: matches!(stat.state, 'Z' | 'X'),
-        cpu: of_ticks(stat.utime + stat.stime),
+        cpu: cpu_clock(stat.pid).unwrap_or(of_ticks(stat.utime + stat.stime)),
         cpu_of_children: Some(of_ticks((stat.cutime + stat.cstime).unsigned_abs())),
         resident_bytes: stat.rss * procfs::page_size(),
     }
+}
+
+/// The process's CPU time, or `None` if it has just gone. `stat` counts in ticks of 10 ms, in which a light load of a
+/// second costs nothing.
+#[expect(unsafe_code, reason = "rustix has no clock of another process")]
+fn cpu_clock(pid: i32) -> Option<Duration> {
+    let mut clock = 0;
+    let mut time = libc::timespec::default();
+    // SAFETY: Each call only writes to the local value that it is given.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) == 0 && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    if !is_read {
+        return None;
+    }
+    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }
 
 /// Those of `pids` that exist and that we may read, in this order.
@@ -102,5 +119,22 @@ pub fn own_figures() -> OwnFigures {
         open_files: std::fs::read_dir("/proc/self/fd")
             .ok()
             .map(|files| files.count().saturating_sub(1) as u64),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_that_worked_for_less_than_a_tick_has_used_cpu() {
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        let pid = child.id().cast_signed();
+        // Until it is waited for, it keeps its figures.
+        while !of_each(&[pid])[0].has_ended {
+            std::thread::yield_now();
+        }
+        assert!(!of_each(&[pid])[0].cpu.is_zero());
+        child.wait().unwrap();
     }
 }
