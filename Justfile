@@ -61,7 +61,7 @@ scenarios SEED COUNT *ARGS:
 # The long kill test of key-value nodes: 200 kills.
 [group('longer checks')]
 test-faults *ARGS:
-    QUEUEBENCH_KV_KILLS=200 cargo test --workspace --test kv_cluster "$@" -- --include-ignored --skip ::timed_ --nocapture
+    QUEUEBENCH_KV_KILLS=200 cargo test --workspace --test raft kv_cluster:: "$@" -- --include-ignored --skip ::timed_ --nocapture
 
 # Every named fault on three replicas of each broker, Kafka with acks = 1, then 50 power cuts of our store; about an hour.
 [group('longer checks')]
@@ -79,18 +79,18 @@ test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
 # 50 fail-overs of the key-value store and 20 leadership transfers, checked against the targets; needs an idle machine.
 [group('longer checks')]
 test-failover *ARGS:
-    QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test kv_cluster failover "$@" -- --include-ignored --nocapture --test-threads 1
+    QUEUEBENCH_KV_FAILOVERS=50 cargo test --release -p queuebench-system --test raft kv_cluster::failover "$@" -- --include-ignored --nocapture --test-threads 1
 
 # Memory of three nodes with KEYS keys of 256 B, and their recovery after a stop and a kill, against the targets.
 [group('longer checks')]
 test-restart KEYS="1000000" *ARGS:
-    QUEUEBENCH_KV_KEYS={{quote(KEYS)}} cargo test --release -p queuebench-system --test kv_cluster members_serve "${@:2}" -- --nocapture
+    QUEUEBENCH_KV_KEYS={{quote(KEYS)}} cargo test --release -p queuebench-system --test raft members_serve "${@:2}" -- --nocapture
 
 # 10,000 simulated membership storms, five minutes of kills and pauses of real nodes, and 24 timed failovers.
 [group('longer checks')]
 test-storms SEEDS="10000" SECONDS="300" *ARGS:
-    QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation "${@:3}" -- --include-ignored --nocapture
-    QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm "${@:3}" -- --include-ignored --nocapture --test-threads 1
+    QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test raft cluster_simulation:: "${@:3}" -- --include-ignored --nocapture
+    QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test raft cluster_nodes::storm "${@:3}" -- --include-ignored --nocapture --test-threads 1
 
 # Run the cluster example: kill one of three nodes under load, and check that no acknowledged write is lost.
 [group('longer checks')]
@@ -130,7 +130,7 @@ rounds CASE *ARGS:
 # Messages per second and time to agree against the number of nodes, up to a hundred, simulated.
 [group('measurements')]
 cluster-scale:
-    cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --include-ignored --nocapture --test-threads 1
+    cargo test --release -p queuebench-system --no-default-features --features cluster --test raft -- hundred_nodes_agree a_death_is_agreed --include-ignored --nocapture --test-threads 1
 
 # Package every crate, and run the main job and the README's load test from the packages.
 [group('upkeep')]

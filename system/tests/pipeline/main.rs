@@ -16,7 +16,7 @@ mod hangs;
 mod hostile;
 mod ingest;
 #[allow(dead_code, reason = "shared with the tests of the client")]
-#[path = "../queue_nats/server.rs"]
+#[path = "../queue/nats/server.rs"]
 mod nats_server;
 mod outage;
 mod processor;

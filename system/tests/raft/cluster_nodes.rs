@@ -1,0 +1,21 @@
+//! Real nodes on real sockets and disks: forming a cluster, losing members, getting them back.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod api;
+mod clocks;
+mod disks;
+mod hooks;
+mod joining;
+mod membership;
+mod moves;
+mod operations;
+mod order;
+mod processes;
+mod program;
+mod released;
+mod removals;
+mod security;
+mod slow_joins;
+mod storm;
+mod support;

@@ -1,0 +1,11 @@
+//! The store, the cluster and their storage. They are one test program, so that openraft is compiled for them once.
+
+#[cfg(feature = "cluster")]
+mod cluster_nodes;
+#[cfg(feature = "cluster")]
+mod cluster_simulation;
+#[path = "../common/mod.rs"]
+mod common;
+#[cfg(feature = "kv")]
+mod kv_cluster;
+mod storage;
