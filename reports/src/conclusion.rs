@@ -35,6 +35,7 @@ mod ranking;
 mod replay;
 mod run_comparison;
 mod service;
+mod shrunken;
 mod statistics;
 mod subject;
 mod summarize;

@@ -45,7 +45,9 @@ impl Profiles {
             }
             Self::Show { name } => match builtin::text(&name) {
                 Some(text) => print(text),
-                None => print(&toml::to_string(&Profile::load(&name, warn)?.with_absolute_paths())?),
+                None => print(&toml::to_string(
+                    &Profile::load(&name, warn)?.with_absolute_paths().with_unread_series(),
+                )?),
             },
             Self::Check { file } => {
                 let profile = Profile::load(&file.display().to_string(), warn)?;

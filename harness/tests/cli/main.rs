@@ -31,6 +31,7 @@ mod programs;
 mod released;
 mod rounds;
 mod schema;
+mod series;
 mod server_settings;
 mod servers;
 mod services;

@@ -197,6 +197,7 @@ impl<'r> Question<'r> {
             // These texts end with their own advice.
             WarningCode::DataInMemory
             | WarningCode::SideBySide
+            | WarningCode::TimeShrunk
             | WarningCode::TooFewCores
             | WarningCode::UnoptimisedBuild => "",
             WarningCode::NotWarm if self.gains_when_warm(subject?) => "",

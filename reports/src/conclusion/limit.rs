@@ -13,6 +13,7 @@ use queuebench_model::{
 use crate::{
     conclusion::{
         figures::{Figures, Reading},
+        shrunken::ShrunkenBacklog,
         statistics::measured_as,
         table::VerdictTable,
     },
@@ -145,6 +146,19 @@ impl<'r> Judge<'r> {
         {
             verdict.reading.value = None;
             return verdict.in_doubt(LimitOutcome::Tolerated, doubt);
+        }
+        self.for_real_time(verdict, phase, measure)
+    }
+
+    /// Takes back a pass that may be due to a shrunken time.
+    pub(super) fn for_real_time(&self, verdict: LimitVerdict, phase: &str, measure: Measure) -> LimitVerdict {
+        let shrinks =
+            matches!(measure, Measure::Metric(metric) if metric.is_latency() || metric == Metric::Lag);
+        if shrinks
+            && verdict.outcome <= LimitOutcome::Tolerated
+            && let Some(backlog) = ShrunkenBacklog::in_phase(self.run, self.table, self.subject, phase)
+        {
+            return verdict.in_doubt(LimitOutcome::Inconclusive, &backlog.doubt());
         }
         verdict
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use queuebench_model::{Doubt, LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
 
-use super::figures::Figures;
+use super::{figures::Figures, shrunken::ShrunkenBacklog};
 use crate::{
     conclusion::{
         VerdictTable,
@@ -38,6 +38,9 @@ pub(super) fn find(run: &Run, table: &VerdictTable) -> Vec<Warning> {
         found.about_load(run, table, subject);
         found.about_consumers(run, table, subject);
         found.about_cost(subject);
+        if let Some(backlog) = ShrunkenBacklog::largest(run, table, subject) {
+            found.push(WarningCode::TimeShrunk, Some(subject), backlog.warning(&subject.name));
+        }
         if let Some(text) = waits::describe(run, subject) {
             found.push(WarningCode::LoadWaited, Some(subject), text);
         }
@@ -74,8 +77,7 @@ impl Warnings {
         let is_one_trial_enough = run.subjects.len() == 1 && run.kind().acts_on_messages;
         if trials < TRIALS_MIN && !run.subjects.is_empty() && !is_one_trial_enough {
             let text = format!(
-                "{}: intervals and rankings need at least {TRIALS_MIN} trials of each system.",
-                plural(trials, "trial")
+                "Intervals and rankings need at least {TRIALS_MIN} trials of each system, and this run has {trials}."
             );
             self.push(WarningCode::TooFewTrials, None, text);
         }

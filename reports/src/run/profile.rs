@@ -40,12 +40,22 @@ pub(crate) struct PlannedPhase {
     pub(crate) is_measured: bool,
     pub(crate) is_open: bool,
     length: Option<jiff::SignedDuration>,
+    /// How long its series took in reality.
+    real_time_s: Option<f64>,
     consumes: bool,
     rate_varies: bool,
     /// The highest rate that it names. `None` for a closed phase and a trace.
     pub(crate) peak_per_s: Option<f64>,
     pub(crate) operation: Option<String>,
     pub(crate) as_written: Value,
+}
+
+impl PlannedPhase {
+    /// The seconds that its series took in reality, and those in which it plays them. `None` unless it shrinks that time.
+    pub(crate) fn shrunken_s(&self) -> Option<[f64; 2]> {
+        let (real_s, played_s) = (self.real_time_s?, self.length?.as_secs_f64());
+        if played_s > 0.0 && played_s < real_s { Some([real_s, played_s]) } else { None }
+    }
 }
 
 /// What the profile lets consumers do with a message. Times and shares are as the profile writes them.
@@ -134,7 +144,7 @@ fn read<T: DeserializeOwned>(key: &str, value: &Value, unreadable: &mut Vec<Stri
     })
 }
 
-/// The highest rate in a constant one like `2.5k/s`, or in a ramp, a spike or steps.
+/// The highest rate in a constant one like `2.5k/s`, or in a ramp, a spike, steps or a series.
 fn peak_per_s(rate: &Value) -> Option<f64> {
     match rate {
         Value::String(text) => {
@@ -160,6 +170,7 @@ impl From<Value> for Profile {
             is_measured: phase["measured"] != false,
             is_open: phase["model"] == "open",
             length: phase["duration"].as_str().and_then(length),
+            real_time_s: phase["rate"]["real_time"].as_str().and_then(seconds),
             consumes: !only_publishes && phase["consumers"].as_str().is_none_or(|state| state == "running"),
             rate_varies: phase["rate"].is_object() || phase["rate"].is_array(),
             peak_per_s: peak_per_s(&phase["rate"]),
@@ -242,7 +253,7 @@ impl Run {
         Some(self.planned(phase).and_then(|planned| planned.peak_per_s).unwrap_or(offered_per_s))
     }
 
-    /// Whether the phase has a ramp, steps, a spike or a trace, which a mean rate describes poorly.
+    /// Whether the phase has a ramp, steps, a spike, a series or a trace, which a mean rate describes poorly.
     pub(crate) fn rate_varies(&self, phase: &str) -> bool {
         self.planned(phase).is_some_and(|planned| planned.rate_varies)
     }

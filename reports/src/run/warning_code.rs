@@ -160,6 +160,8 @@ warning_codes! {
     ShortCalibration: "short-calibration", "Short calibration";
     /// The load paused for over a second between two phases, so the later phase inherited less backlog, or none.
     LoadWaited: "load-waited", "The load waited";
+    /// A phase played a series in less than its real time, and a system had a backlog, which would be larger in real time.
+    TimeShrunk: "time-shrunk", "Shrunken time";
     /// Your test ran side by side with other load tests, so its latencies and rates depend on them.
     SideBySide: "side-by-side", "Side by side";
     /// The operating system or a sandbox hid some costs, the threads of queuebench, or other work on the machine. The text names them.
@@ -199,6 +201,7 @@ impl WarningCode {
                     | Self::DisturbedTrials
                     | Self::LoadWaited
                     | Self::NotWatched
+                    | Self::TimeShrunk
             )
     }
 }

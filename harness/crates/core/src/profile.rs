@@ -31,9 +31,11 @@ mod k6;
 mod keys;
 mod message;
 mod message_ids;
+mod number;
 mod omb;
 mod one_sided;
 mod pacing;
+mod patterns;
 mod payload;
 mod phase;
 mod rate;
@@ -41,8 +43,10 @@ mod replay;
 mod runner_files;
 mod section;
 mod segments;
+mod series;
 pub mod subject_table;
 mod text;
+mod time;
 mod trace;
 mod trials;
 mod user;
@@ -69,6 +73,7 @@ pub use rate::{RateShape, TracePace};
 pub use runner_files::RunnerFiles;
 pub use section::ProfileSection;
 pub use segments::CATCH_UP_MAX;
+pub use series::{Series, SeriesValues};
 pub use trace::{Recording, Trace, TraceFormat, TraceRecord, TraceSource};
 pub use user::{Think, User};
 pub use workload::Workload;
@@ -279,7 +284,7 @@ impl Profile {
         }
         profile.take_inline_values(path, &text)?;
         profile.drop_keys_that_trace_lacks(&mut remark);
-        profile.take_lengths_from_trace()?;
+        profile.take_lengths_from_files()?;
         match validate::first_problem(&profile) {
             Some(problem) => Err(profile.source.error_of(&profile.name, &problem)),
             None => Ok(profile),

@@ -46,7 +46,7 @@ pub struct Span(pub Duration);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size(pub u64);
 
-/// Messages per second; positive.
+/// Messages per second; positive, unless it is a pause.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Rate(f64);
 
@@ -230,6 +230,17 @@ macro_rules! serde_as_text {
 }
 
 serde_as_text!(Span, Size, Rate);
+
+/// A rate that may be zero, as a step or the end of a ramp.
+#[derive(Clone, Copy, Serialize)]
+#[serde(transparent)]
+pub(crate) struct RateOrPause(pub(crate) Rate);
+
+impl<'de> Deserialize<'de> for RateOrPause {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Rate::of_phase(&deserializer.deserialize_any(Text)?).map(Self).map_err(de::Error::custom)
+    }
+}
 
 #[cfg(test)]
 mod tests {

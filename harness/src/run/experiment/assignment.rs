@@ -177,8 +177,8 @@ pub(super) fn apply(
     for assignment in assignments {
         keys.push(assignment.find_key(profile, subjects)?);
     }
-    // A phase without a `duration` still plays its whole trace after a change of its rate.
-    profile.forget_lengths_from_trace();
+    // A phase without a `duration` still plays its whole trace or series after a change of its rate.
+    profile.forget_lengths_from_files();
     for (key, assignment) in keys.iter().zip(assignments) {
         if let Err(reason) = key.set(&assignment.value, profile, subjects) {
             // `choose_reading` recognises `Unreadable` by its type, and then prefers a more telling error.
@@ -188,7 +188,7 @@ pub(super) fn apply(
             });
         }
     }
-    Ok(profile.take_lengths_from_trace()?)
+    Ok(profile.take_lengths_from_files()?)
 }
 
 /// Sets keys as `apply` does, but later errors of the profile still name the lines of its file. Use it for the flags

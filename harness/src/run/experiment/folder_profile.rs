@@ -145,7 +145,7 @@ impl<'a> Writer<'a> {
         subjects: &[SubjectRequest],
         command: &str,
     ) -> anyhow::Result<()> {
-        let mut profile = profile.clone().with_absolute_paths();
+        let mut profile = profile.clone().with_absolute_paths().with_unread_series();
         let subjects = &hide_values(&mut profile, subjects);
         profile.mask_credentials(secrets::HIDDEN);
         self.copies.use_in(&mut profile, Path::new(place.up));

@@ -137,6 +137,10 @@ fn describe_rate(shape: &RateShape) -> String {
         RateShape::Constant(rate) => per_s(rate),
         RateShape::Ramp { from, to } => format!("a ramp from {} to {}", per_s(from), per_s(to)),
         RateShape::Steps(steps) => format!("steps of {}", Vec::from_iter(steps.iter().map(per_s)).join(", ")),
+        RateShape::Series(series) => {
+            let length = series.real_time.map(|length| format!("{length} of ")).unwrap_or_default();
+            format!("{length}the series, at up to {}/s,", shape.peak_per_s().unwrap_or(0.0))
+        }
         RateShape::Spike { base, peak, at, lasts } => {
             format!("{} with a spike of {} ({lasts} from {at} on)", per_s(base), per_s(peak))
         }

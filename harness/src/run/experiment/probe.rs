@@ -112,6 +112,7 @@ fn repeat_rate(phase: &mut Phase, length: Duration) -> Duration {
             return length;
         }
         Some(RateShape::Steps(steps)) => steps.clone(),
+        Some(RateShape::Series(series)) => series.steps.clone(),
         Some(RateShape::Ramp { from, to }) => ramp_as_steps(*from, *to),
         Some(RateShape::Spike { base, peak, at, lasts }) => {
             let spike = at.0.as_nanos()..(at.0 + lasts.0).as_nanos();

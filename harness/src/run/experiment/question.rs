@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use queuebench_harness::profile::{Phase, Profile, RateShape, Work};
+use queuebench_harness::profile::{Phase, Profile, Work};
 use queuebench_harness::units::Span;
 use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
@@ -297,19 +297,8 @@ fn heaviest_steady_phase(profile: &Profile) -> Option<(&Phase, f64)> {
 /// The measured phase that reaches the highest rate, and that rate.
 fn phase_with_highest_peak(profile: &Profile) -> Option<(&Phase, f64)> {
     let sending = profile.phases.iter().filter(|phase| phase.measured && !phase.only_consumes());
-    let peaks = sending.filter_map(|phase| Some((phase, peak_rate(phase.rate.as_ref()?)?)));
+    let peaks = sending.filter_map(|phase| Some((phase, phase.rate.as_ref()?.peak_per_s()?)));
     peaks.max_by(|(_, one), (_, other)| one.total_cmp(other))
-}
-
-/// Returns the highest rate per second that `shape` reaches, or `None` if the rate follows a trace.
-fn peak_rate(shape: &RateShape) -> Option<f64> {
-    match shape {
-        RateShape::Constant(rate) => Some(rate.get()),
-        RateShape::Ramp { from, to } => Some(from.get().max(to.get())),
-        RateShape::Spike { base, peak, .. } => Some(base.get().max(peak.get())),
-        RateShape::Steps(steps) => steps.iter().map(|rate| rate.get()).reduce(f64::max),
-        RateShape::Trace(_) => None,
-    }
 }
 
 /// Refuses a load that its workers cannot finish, and an objective that the work alone would miss.

@@ -164,7 +164,10 @@ pub(crate) async fn run_passes(
             index: 0,
             position: 0,
             is_warm_up: true,
-            profile: first_profile.as_ref().filter(|_| passes == 0).unwrap_or(profile),
+            profile: match &first_profile {
+                Some(first) if passes == 0 => first,
+                _ => profile,
+            },
         };
         let finished = match Box::pin(trial_process::run_pass(testbed, benchmark, &pass, &bar)).await {
             Ok(finished) => finished,
@@ -309,7 +312,8 @@ fn steady_rate(shape: &RateShape) -> Option<Rate> {
     match shape {
         RateShape::Constant(rate) => Some(*rate),
         RateShape::Ramp { from, to } => Some(if from > to { *from } else { *to }),
-        RateShape::Steps(steps) => steps.last().copied(),
+        RateShape::Steps(steps) => steps.iter().rfind(|rate| rate.get() > 0.0).copied(),
+        RateShape::Series(series) => Some(Rate::per_second(series.mean_per_s())),
         RateShape::Spike { base, .. } => Some(*base),
         RateShape::Trace(_) => None,
     }

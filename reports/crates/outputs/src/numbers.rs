@@ -49,10 +49,11 @@ pub fn rate(per_s: f64) -> String {
     }
 }
 
-/// A length of time, like `0.3 s`, `75 s` or `30 min`.
+/// A length of time, like `0.3 s`, `75 s`, `30 min` or `24 h`.
 pub fn span(seconds: f64) -> String {
     match seconds.round() {
         ..10.0 => format!("{} s", (seconds * 10.0).round().max(1.0) / 10.0),
+        whole if whole >= 7_200.0 && whole % 3_600.0 == 0.0 => format!("{} h", whole / 3_600.0),
         whole if whole >= 600.0 => format!("{:.0} min", whole / 60.0),
         whole => format!("{whole} s"),
     }

@@ -121,7 +121,12 @@ impl GateVerdict {
             Limit::Baseline(times) => {
                 let before = asked.baseline_figure(&subject.name, phase);
                 let found = judge.rule_against(before, phase, measure, gate.operator, times);
-                (found.verdict, before.map(|before| times * before.value), found.ratio, found.is_open)
+                (
+                    judge.for_real_time(found.verdict, phase, measure),
+                    before.map(|before| times * before.value),
+                    found.ratio,
+                    found.is_open,
+                )
             }
         };
         let worst_that_holds = if asked.strict { LimitOutcome::Passed } else { LimitOutcome::Tolerated };

@@ -55,7 +55,10 @@ impl Piece {
     fn due_s(&self, message: f64) -> f64 {
         let nth = message - self.messages_before;
         let from = self.from_per_s;
-        let within_piece_s = if from == self.to_per_s {
+        let within_piece_s = if nth == 0.0 {
+            // A ramp from zero would divide zero by zero.
+            0.0
+        } else if from == self.to_per_s {
             // The same result as below, without a root and a second division for each message.
             nth / from
         } else {
@@ -176,7 +179,8 @@ fn linear_pieces(shape: &RateShape, span: Duration) -> Vec<Piece> {
     match shape {
         RateShape::Constant(rate) => append_piece(&mut pieces, span_s, *rate, *rate),
         RateShape::Ramp { from, to } => append_piece(&mut pieces, span_s, *from, *to),
-        RateShape::Steps(steps) => {
+        RateShape::Steps(_) | RateShape::Series(_) => {
+            let steps = shape.steps().unwrap_or_default();
             let step_s = span_s / steps.len() as f64;
             for rate in steps {
                 append_piece(&mut pieces, step_s, *rate, *rate);

@@ -190,3 +190,13 @@ proptest! {
         prop_assert!(due.iter().all(|&t| Duration::from_nanos(t) <= Duration::from_secs_f64(seconds) + Duration::from_nanos(1)));
     }
 }
+
+#[test]
+fn a_ramp_may_begin_or_end_at_zero() {
+    let due_ms = |from, to| {
+        let due_ns = due(&RateShape::Ramp { from, to }, 2.0, Shard::WHOLE);
+        Vec::from_iter(due_ns.into_iter().map(|ns| ns / 1_000_000))
+    };
+    assert_eq!(due_ms(Rate::NONE, rate(4.0)), [0, 1_000, 1_414, 1_732]);
+    assert_eq!(due_ms(rate(4.0), Rate::NONE), [0, 267, 585, 1_000]);
+}

@@ -63,8 +63,8 @@ pub(crate) struct Source {
     text: Arc<str>,
     /// The trace, once it has been read. Clones of the profile share it.
     pub(super) trace: Arc<OnceLock<CachedTrace>>,
-    /// The indices of the phases that have their `duration` from the trace.
-    pub(super) as_long_as_trace: Vec<usize>,
+    /// The indices of the phases that have their `duration` from a trace or a series.
+    pub(super) as_long_as_file: Vec<usize>,
     /// The cached outline of a service's messages, with their source.
     pub(super) messages: Arc<OnceLock<(MessageSource, Arc<MessageOutline>)>>,
     /// The longest message, kept when the cached trace is dropped.

@@ -89,12 +89,14 @@ impl Profile {
                 last.duration = Span(planned + EXTENSION_MAX);
                 return planned;
             }
+            Some(RateShape::Ramp { from, to }) if to.get() == 0.0 => Some(*from),
             Some(RateShape::Ramp { to: rate, .. } | RateShape::Spike { base: rate, .. }) => Some(*rate),
-            Some(RateShape::Steps(steps)) => steps.last().copied(),
-            Some(RateShape::Trace(_)) => None,
+            Some(shape) => {
+                shape.steps().and_then(|steps| steps.iter().rfind(|rate| rate.get() > 0.0)).copied()
+            }
         };
 
-        // A further phase goes on at the last rate. It is left out if the faults end in time.
+        // A further phase goes on at the last rate that is not zero. It is left out if the faults end in time.
         let Some(rate) = last_rate else { return CANNOT_BE_EXTENDED };
         let extension = Phase {
             name: EXTENSION_PHASE.to_owned(),

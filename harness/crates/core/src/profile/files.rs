@@ -1,11 +1,11 @@
-//! The files that a profile names: payloads, a service's messages, and a trace.
+//! The files that a profile names: payloads, a service's messages, series and a trace.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::CachedTrace;
 use super::validate::MAX_PRODUCER_KEYS;
-use super::{Keys, Payload, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
+use super::{Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
 use crate::units::Size;
 
 /// Room for the stamp's header, with its name and framing.
@@ -30,6 +30,10 @@ impl Profile {
         &self,
         say: &mut dyn FnMut(&str),
     ) -> Result<(Size, Option<String>), ProfileError> {
+        for series in self.phases.iter().filter_map(Phase::series) {
+            let summary = series.clone().read()?;
+            say(&format!("{}: {summary}", series.path.display()));
+        }
         let trace = self.read_trace(say)?;
         if let Some(trace) = &trace {
             self.refuse_cut_of(trace)?;
@@ -167,12 +171,18 @@ impl Profile {
         self
     }
 
-    /// The paths of its payload, message and trace files.
+    /// The paths of its payload, message, series and trace files.
     pub fn input_files_mut(&mut self) -> Vec<&mut PathBuf> {
-        let of_phases = self.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
-        let of_users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
         let mut paths = Vec::new();
-        for payload in of_phases.chain(of_users).chain(&mut self.workload.payload) {
+        let mut of_phases = Vec::new();
+        for phase in &mut self.phases {
+            of_phases.extend(&mut phase.payload);
+            if let Some(RateShape::Series(series)) = &mut phase.rate {
+                paths.push(&mut series.path);
+            }
+        }
+        let of_users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
+        for payload in of_phases.into_iter().chain(of_users).chain(&mut self.workload.payload) {
             if let Payload::File { path, .. } = payload {
                 paths.push(path);
             }
@@ -195,6 +205,9 @@ impl Profile {
             if let Payload::File { path, size } = payload {
                 files.push((path.clone(), size.map_or(u64::MAX, |size| size.0)));
             }
+        }
+        for series in self.phases.iter().filter_map(Phase::series) {
+            files.push((series.path.clone(), u64::MAX));
         }
         if let Some(trace) = &self.workload.trace {
             files.push((trace.path.clone(), u64::MAX));

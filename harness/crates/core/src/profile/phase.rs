@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Keys, Payload, RateShape, any_case};
+use super::{Keys, Payload, RateShape, Series, any_case};
 use crate::units::Span;
 
 /// A stretch of a profile with one load model.
@@ -16,8 +16,9 @@ pub struct Phase {
     /// Required. `open` sends at a rate, and `closed` keeps `in_flight` messages in flight.
     #[serde(deserialize_with = "any_case::word")]
     pub model: Model,
-    /// For an open phase: `"10k/s"`, a ramp `{ from, to }`, `{ steps = […] }`, a spike `{ base, peak, at, lasts }`, or `{
-    /// trace = "own-pace", speed, loop, partial }`. A pause is a phase of its own with `"0/s"`, which only consumes.
+    /// For an open phase: `"10k/s"`, a ramp `{ from, to }`, `{ steps = […] }`, a spike `{ base, peak, at, lasts }`, a
+    /// dashboard's export `{ series, column, values, time_format, busiest, scale }`, or `{ trace = "own-pace", speed, loop,
+    /// partial }`. A step and an end of a ramp may be `"0/s"`. A phase with that rate only consumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<RateShape>,
     /// `constant` (default), or `poisson` for random gaps.
@@ -26,7 +27,8 @@ pub struct Phase {
     /// The most messages in flight. Default 20,000 in an open phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<u32>,
-    /// Required, unless the phase plays a trace at its own pace or at a constant rate. It then plays all of it once.
+    /// Required, unless the phase plays a series, or a trace at its own pace or at a constant rate. It then plays all of it once.
+    /// With a shorter one, a series keeps its rates and shrinks its time.
     #[serde(default = "not_given", skip_serializing_if = "is_not_given")]
     pub duration: Span,
     /// `false` for a warm-up phase. Its messages are still checked for loss.
@@ -64,7 +66,12 @@ impl Phase {
         self.in_flight.unwrap_or(OPEN_IN_FLIGHT)
     }
 
-    /// Whether its length is still unknown, because it follows from a trace that has not been read.
+    /// Its series, if its rate is one.
+    pub fn series(&self) -> Option<&Series> {
+        if let Some(RateShape::Series(series)) = &self.rate { Some(series) } else { None }
+    }
+
+    /// Whether its length is still unknown, because it follows from a file that has not been read.
     pub(super) fn lacks_duration(&self) -> bool {
         is_not_given(&self.duration)
     }

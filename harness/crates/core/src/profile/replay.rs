@@ -1,4 +1,4 @@
-//! How long a phase plays a trace.
+//! How long a phase plays a trace or a series.
 //!
 //! Without a `duration`, it plays all of it once. At the trace's own pace, a `duration` must not cut the trace unasked, since
 //! its busiest part might never be sent. At any other rate the trace only supplies the messages, and the rate and the
@@ -12,9 +12,10 @@ use crate::clock;
 use crate::units::Span;
 
 impl Profile {
-    /// Whether the phase has a rate at which one pass through the trace has a known length.
-    pub(super) fn can_play_trace_once(&self, phase: &Phase) -> bool {
+    /// Whether the phase has a rate at which one pass through its file has a known length.
+    pub(super) fn has_length_from_file(&self, phase: &Phase) -> bool {
         match &phase.rate {
+            Some(RateShape::Series(_)) => true,
             Some(RateShape::Trace(pace)) => !pace.repeat && !pace.is_partial,
             Some(RateShape::Constant(_)) => {
                 let payload = phase.payload.as_ref().unwrap_or(self.workload.payload());
@@ -25,13 +26,52 @@ impl Profile {
         }
     }
 
-    /// Gives each phase without a `duration` that of one pass through the trace. A profile that breaks a rule stays as it is,
-    /// for [`check`](Self::check) to refuse.
+    /// Reads each series, and gives each phase without a `duration` that of one pass through its series or the trace. A
+    /// profile that breaks a rule stays as it is, for [`check`](Self::check) to refuse.
     ///
     /// # Errors
-    /// When the trace cannot be read, or a pass is too short or too long for a phase.
-    pub fn take_lengths_from_trace(&mut self) -> Result<(), ProfileError> {
-        if !self.phases.iter().any(Phase::lacks_duration) || validate::first_problem(self).is_some() {
+    /// When a file cannot be read, or a pass through the trace is too short or too long for a phase.
+    pub fn take_lengths_from_files(&mut self) -> Result<(), ProfileError> {
+        self.forget_rates_of_series();
+        if validate::first_problem(self).is_some() {
+            return Ok(());
+        }
+        for (index, phase) in self.phases.iter_mut().enumerate() {
+            let Some(RateShape::Series(series)) = &mut phase.rate else { continue };
+            series.read()?;
+            if let Some(real_time) = series.real_time
+                && phase.lacks_duration()
+            {
+                phase.duration = real_time;
+                self.source.as_long_as_file.push(index);
+            }
+        }
+        self.take_lengths_from_trace()
+    }
+
+    fn forget_rates_of_series(&mut self) {
+        for phase in &mut self.phases {
+            if let Some(RateShape::Series(series)) = &mut phase.rate {
+                series.steps.clear();
+                series.real_time = None;
+            }
+        }
+    }
+
+    /// Returns the profile without what it has read of a series, as a user would write it.
+    #[must_use]
+    pub fn with_unread_series(mut self) -> Self {
+        for phase in &mut self.phases {
+            if phase.series().is_some_and(|series| series.real_time == Some(phase.duration)) {
+                phase.duration = Span(Duration::ZERO);
+            }
+        }
+        self.forget_rates_of_series();
+        self
+    }
+
+    fn take_lengths_from_trace(&mut self) -> Result<(), ProfileError> {
+        if !self.phases.iter().any(Phase::lacks_duration) {
             return Ok(());
         }
         let Some(trace) = self.read_trace(&mut |_| ())? else { return Ok(()) };
@@ -48,14 +88,14 @@ impl Profile {
                 return Err(self.source.error_of(&self.name, &Problem::in_phase(index, "rate", message)));
             }
             self.phases[index].duration = Span(length);
-            self.source.as_long_as_trace.push(index);
+            self.source.as_long_as_file.push(index);
         }
         Ok(())
     }
 
-    /// Undoes [`take_lengths_from_trace`](Self::take_lengths_from_trace), before a change that may alter a rate or the trace.
-    pub fn forget_lengths_from_trace(&mut self) {
-        for index in std::mem::take(&mut self.source.as_long_as_trace) {
+    /// Undoes [`take_lengths_from_files`](Self::take_lengths_from_files), before a change that may alter a rate or a file.
+    pub fn forget_lengths_from_files(&mut self) {
+        for index in std::mem::take(&mut self.source.as_long_as_file) {
             if let Some(phase) = self.phases.get_mut(index) {
                 phase.duration = Span(Duration::ZERO);
             }

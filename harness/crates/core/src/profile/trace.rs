@@ -18,12 +18,9 @@ mod csv_rows;
 mod gaps;
 mod json_rows;
 mod key_names;
-mod number;
-mod patterns;
 mod rates;
 mod recording;
 mod row;
-mod time;
 
 pub use recording::Recording;
 

@@ -90,7 +90,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
         rules.require((1..=DAY_S).contains(&length.as_secs()), &["hold_highest_rate"], "must be 1s to 24h");
     }
     super::one_sided::check(profile, &mut rules);
-    // The rules on times wait until the trace has given each phase its length.
+    // The rules on times wait until a trace or a series has given each phase its length.
     let knows_lengths = !profile.phases.iter().any(Phase::lacks_duration);
     if knows_lengths {
         super::user::check(profile, &mut rules);
@@ -269,7 +269,7 @@ fn check_phase_size(profile: &Profile, index: usize, rules: &mut Rules) {
     let path = ["phase", &number, "duration"];
     if phase.lacks_duration() {
         let message = "is missing or zero; add a line such as `duration = \"10s\"`";
-        rules.require(profile.can_play_trace_once(phase), &path, message);
+        rules.require(profile.has_length_from_file(phase), &path, message);
     } else {
         rules.require(phase.duration.0 >= SHORTEST_PHASE, &path, "must be at least 10ms");
     }
@@ -468,16 +468,17 @@ fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
 /// Describes what is wrong with the rate of a phase. Returns `None` if the rate is valid, or the phase has none.
 fn rate_problem(phase: &Phase, has_trace: bool) -> Option<String> {
     let seconds = phase.duration.0.as_secs_f64();
-    let peak_per_s = match phase.rate.as_ref()? {
-        RateShape::Constant(rate) => rate.get(),
-        RateShape::Ramp { from, to } => from.get().max(to.get()),
+    let shape = phase.rate.as_ref()?;
+    match shape {
         RateShape::Steps(steps) if steps.is_empty() => return Some("needs at least one step".to_owned()),
-        RateShape::Steps(steps) => steps.iter().map(|step| step.get()).fold(0.0, f64::max),
-        RateShape::Spike { base, peak, at, lasts } => {
-            if at.0 + lasts.0 > phase.duration.0 {
-                return Some(format!("has a spike that ends after the phase ({})", phase.duration));
-            }
-            base.get().max(peak.get())
+        RateShape::Steps(_) | RateShape::Ramp { .. } if shape.peak_per_s() == Some(0.0) => {
+            return Some("is zero throughout; for a pause, write \"0/s\"".to_owned());
+        }
+        RateShape::Spike { at, lasts, .. } if at.0 + lasts.0 > phase.duration.0 => {
+            return Some(format!("has a spike that ends after the phase ({})", phase.duration));
+        }
+        RateShape::Series(series) if let Some(problem) = series.problem(phase.duration) => {
+            return Some(problem);
         }
         RateShape::Trace(_) if !has_trace => return Some("needs a [workload.trace]".to_owned()),
         RateShape::Trace(pace) if !(pace.speed > 0.0 && pace.speed.is_finite()) => {
@@ -486,8 +487,9 @@ fn rate_problem(phase: &Phase, has_trace: bool) -> Option<String> {
         RateShape::Trace(_) if phase.arrivals == Arrivals::Poisson => {
             return Some("has its own arrivals, so it cannot be poisson".to_owned());
         }
-        RateShape::Trace(_) => return None,
-    };
+        _ => {}
+    }
+    let peak_per_s = shape.peak_per_s()?;
     if phase.arrivals == Arrivals::Poisson && peak_per_s * seconds > f64::from(MAX_LISTED) {
         return Some("times duration must be at most 20 million messages with poisson arrivals".to_owned());
     }

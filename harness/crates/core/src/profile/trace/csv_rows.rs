@@ -88,8 +88,8 @@ pub(super) fn read(
         layout.row(&record, columns).and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
     }
     if values == Values::Rates {
-        let reason = "its rows have rates, and a trace has one message a row. Give a phase those rates instead: \
-                      `rate = { steps = [\"600/s\", \"3k/s\"] }`";
+        let reason = "its rows have rates, and a trace has one message a row. Give the file to a phase instead: \
+                      `rate = { series = \"FILE\" }`";
         return Err(reason.to_owned());
     }
     Ok(DetectedFormat {

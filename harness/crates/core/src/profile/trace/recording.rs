@@ -11,11 +11,11 @@ use jiff::Timestamp;
 
 use super::gaps::{Tick, UsualTimes, is_regular, spread_over, usual_times};
 use super::key_names::{KeyIndex, KeyNames};
-use super::patterns::DateOrder;
 use super::row::{DetectedFormat, Fields, Row};
-use super::time::{TimeError, Times};
 use super::{Trace, TraceFormat, TraceRecord, TraceSource, csv_rows, json_rows};
 use crate::envelope;
+use crate::profile::patterns::DateOrder;
+use crate::profile::time::{TimeError, Times};
 use crate::profile::{ProfileError, RunnerFiles, text};
 use crate::units::Size;
 
@@ -451,7 +451,7 @@ impl<'a> RecordingBuilder<'a> {
         if detected.has_only_numbers && is_regular(records) {
             recording.doubts.push(format!(
                 "{origin}: each row is replayed as one message. It has only numbers at regular times, so if those are \
-                 rates, give them to a phase instead: `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
+                 rates or counts, give the file to a phase instead: `rate = {{ series = \"FILE\" }}`"
             ));
         }
         let tick = if lacks_seconds { Tick::Minute } else { Tick::Second };

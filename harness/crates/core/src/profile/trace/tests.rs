@@ -262,7 +262,7 @@ fn dates_that_a_spreadsheet_saved_as_numbers_are_pointed_out_and_can_be_read() {
 
 #[test]
 fn an_absurd_exponent_is_no_number() {
-    assert_eq!(number::decimal("1e-2147483648", ""), Ok(None));
+    assert_eq!(crate::profile::number::decimal("1e-2147483648", ""), Ok(None));
 }
 
 #[test]

@@ -25,6 +25,7 @@ const TIMES_OF_DAY: [&str; 10] = [
     "%H:%M:%S%.f %:::z",
 ];
 const ACCESS_LOG: &str = "%d/%b/%Y:%H:%M:%S %z";
+const KIBANA: &str = "%b %d, %Y @ %H:%M:%S%.f";
 
 /// `%Y` also takes a year of two digits, so it would read `01.05.24` as a day of the year 1.
 const FIRST_YEAR: i16 = 1_000;
@@ -45,7 +46,7 @@ impl Patterns {
             DateOrder::DayFirst => DAY_FIRST,
             DateOrder::MonthFirst => MONTH_FIRST,
         };
-        let mut patterns = vec![ACCESS_LOG.to_owned()];
+        let mut patterns = vec![ACCESS_LOG.to_owned(), KIBANA.to_owned()];
         for date in DATES.into_iter().chain(ordered) {
             patterns.push(date.to_owned());
             for join in JOINS {

@@ -1,13 +1,13 @@
 //! Numbers as programs and spreadsheets write them: `1700000000.5`, `1.700.000.000,5`, `1'700`, `1.7e9`.
 
 /// The decimal marks, each with the mark that then separates thousands.
-const POINT: Style = Style { decimal: '.', thousands: ',' };
-const COMMA: Style = Style { decimal: ',', thousands: '.' };
+pub(super) const POINT: Style = Style { decimal: '.', thousands: ',' };
+pub(super) const COMMA: Style = Style { decimal: ',', thousands: '.' };
 /// They separate thousands in either style.
 const OTHER_THOUSANDS: [char; 6] = ['\'', '\u{2019}', ' ', '\u{a0}', '\u{202f}', '_'];
 
 #[derive(Clone, Copy)]
-struct Style {
+pub(super) struct Style {
     decimal: char,
     thousands: char,
 }
@@ -21,6 +21,10 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
+    pub(super) fn get(self) -> f64 {
+        self.whole as f64 + self.fraction
+    }
+
     /// Multiplies the number by `unit`, and rounds to the nearest whole number. Returns `None` on overflow.
     pub(super) fn times(self, unit: i64) -> Option<i64> {
         #[expect(clippy::cast_possible_truncation, reason = "no larger than `unit`")]
@@ -55,7 +59,7 @@ pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, Stri
 
 /// Parses a number with the marks of `style`, or returns `None` if the text is no such number. Thousands must come in
 /// groups of three, so the date `01.05.2024` is no number.
-fn in_style(text: &str, style: Style) -> Option<Decimal> {
+pub(super) fn in_style(text: &str, style: Style) -> Option<Decimal> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (whole, decimals) = unsigned.split_once(style.decimal).unwrap_or((unsigned, ""));
     // One number has one kind of separator. So the comma in `1 714,123` is its decimal mark.

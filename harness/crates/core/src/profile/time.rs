@@ -17,7 +17,7 @@ pub(super) enum TimeError {
     DayOrMonth { day_first: String, month_first: String },
 }
 
-/// Reads the times of one trace.
+/// Reads the times of one trace or series.
 pub(super) struct Times<'a> {
     format: &'a str,
     /// Known from the first date that fits only one order.

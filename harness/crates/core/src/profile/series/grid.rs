@@ -1,0 +1,167 @@
+//! Turns the points of a series into one rate for each of its equally long steps.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::SeriesValues;
+use super::column::Column;
+use crate::units::Span;
+
+/// With its gaps, a series has at most so many steps.
+const STEPS_MAX: u64 = 1_000_000;
+/// A time may be early or late by this share of a step.
+const JITTER: f64 = 0.25;
+
+pub(super) struct Grid {
+    pub(super) step: Duration,
+    pub(super) rates_per_s: Vec<f64>,
+    kind: SeriesValues,
+    /// The steps that have a value, in order, each with the index of its point.
+    known: Vec<(usize, usize)>,
+}
+
+impl Grid {
+    /// `numbers` has one for each point. The series reaches from its first number to its last.
+    pub(super) fn new(column: &Column, numbers: &[Option<f64>], kind: SeriesValues) -> Result<Self, String> {
+        let mut by_time = Vec::from_iter(0..column.points.len());
+        by_time.sort_by_key(|index| column.points[*index].time_ns);
+        let (step, places) = steps_of(column, &by_time)?;
+
+        let mut known = Vec::new();
+        let mut values = Vec::new();
+        for (place, index) in places.into_iter().zip(by_time) {
+            if let Some(value) = numbers[index] {
+                known.push((place, index));
+                values.push(value);
+            }
+        }
+        let [(first, _), _, ..] = known[..] else {
+            return Err("it has fewer than two values; for one rate, write it like \"500/s\"".to_owned());
+        };
+        for (place, _) in &mut known {
+            *place -= first;
+        }
+        let rates_per_s = rates_per_s(&known, &values, kind, step.as_secs_f64());
+        Ok(Self { step, rates_per_s, kind, known })
+    }
+
+    /// The steps of the stretch of this length with the most messages, and their length. It has whole steps, or is a part
+    /// of one. Without a length, it is all.
+    pub(super) fn busiest(&self, length: Option<Duration>) -> (Range<usize>, Duration) {
+        let rates = &self.rates_per_s;
+        let wanted = length.map_or(u128::MAX, |length| length.as_nanos().div_ceil(self.step.as_nanos()));
+        let count = usize::try_from(wanted).unwrap_or(usize::MAX).min(rates.len());
+        let mut start = 0;
+        // How many more messages a second the stretch has than the best one before it.
+        let mut lead = 0.0;
+        for end in count..rates.len() {
+            lead += rates[end] - rates[end - count];
+            if lead > 1e-9 {
+                (start, lead) = (end + 1 - count, 0.0);
+            }
+        }
+        let real_time = match length {
+            Some(length) if length < self.step => length,
+            _ => self.step.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)),
+        };
+        (start..start + count, real_time)
+    }
+
+    /// The time of the first value at or after a step, as the file has it.
+    pub(super) fn time_of<'c>(&self, step: usize, column: &'c Column) -> &'c str {
+        let next = self.known.iter().find(|(place, _)| *place >= step);
+        next.map_or("", |(_, index)| &column.points[*index].time)
+    }
+
+    /// A sentence with a space before it. Empty if each of these steps has a value.
+    pub(super) fn note_on_gaps(&self, steps: &Range<usize>) -> String {
+        let missing = steps.len() - self.known.iter().filter(|(place, _)| steps.contains(place)).count();
+        let treatment = match self.kind {
+            SeriesValues::Counts => "is a step without messages",
+            _ => "is filled in from the values beside it",
+        };
+        if missing == 0 {
+            return String::new();
+        }
+        format!(
+            " A value is missing in {missing} of its {} steps, and each such gap {treatment}.",
+            steps.len()
+        )
+    }
+}
+
+/// The length of a step, and the step of each point in `by_time`.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "checked against `STEPS_MAX`")]
+fn steps_of(column: &Column, by_time: &[usize]) -> Result<(Duration, Vec<usize>), String> {
+    let points = Vec::from_iter(by_time.iter().map(|index| &column.points[*index]));
+    let mut gaps_ns = Vec::new();
+    for [earlier, later] in points.array_windows() {
+        if earlier.time_ns == later.time_ns {
+            return Err(format!(
+                "{}: its time is also that of {}. Export one row for each time; if the clocks were put back, export in UTC",
+                later.place, earlier.place
+            ));
+        }
+        gaps_ns.push(later.time_ns.abs_diff(earlier.time_ns));
+    }
+    let Some(&shortest_ns) = gaps_ns.iter().min() else {
+        return Ok((Duration::from_secs(1), vec![0; points.len()]));
+    };
+    // A longer distance has a missing row in it.
+    let mut single_ns = Vec::from_iter(gaps_ns.iter().copied().filter(|gap_ns| gap_ns / 2 < shortest_ns));
+    single_ns.sort_unstable();
+    let step = Duration::from_nanos(single_ns[single_ns.len() / 2]);
+
+    let mut places = vec![0];
+    let mut total = 0.0;
+    for (gap_ns, point) in gaps_ns.into_iter().zip(&points[1..]) {
+        let steps = Duration::from_nanos(gap_ns).div_duration_f64(step);
+        total += steps.round();
+        if (steps - steps.round()).abs() > JITTER || steps.round() < 1.0 {
+            return Err(format!(
+                "{}: its time is {} after the one before, and a step is {}. A series has a value for each step; a file with a row for each message is a [workload.trace]",
+                point.place,
+                Span(Duration::from_nanos(gap_ns)),
+                Span(step)
+            ));
+        }
+        if total >= STEPS_MAX as f64 {
+            return Err(format!(
+                "{}: its time lies more than {STEPS_MAX} steps of {} after the first; export a shorter time",
+                point.place,
+                Span(step)
+            ));
+        }
+        places.push(total as usize);
+    }
+    Ok((step, places))
+}
+
+/// `values` has one for each of the `known` steps.
+fn rates_per_s(known: &[(usize, usize)], values: &[f64], kind: SeriesValues, step_s: f64) -> Vec<f64> {
+    let unit_s = match kind {
+        SeriesValues::PerSecond => 1.0,
+        SeriesValues::PerMinute => 60.0,
+        SeriesValues::PerHour => 3_600.0,
+        SeriesValues::Counts | SeriesValues::Counter => step_s,
+    };
+    let mut all = Vec::new();
+    for ([(start, _), (end, _)], &[value, next]) in known.array_windows().zip(values.array_windows()) {
+        let steps = (end - start) as f64;
+        for step in 0..end - start {
+            all.push(match kind {
+                // A counter that falls has begun again at zero.
+                SeriesValues::Counter if next < value => next / steps,
+                SeriesValues::Counter => (next - value) / steps,
+                // CloudWatch and Kibana leave out a step in which nothing was counted.
+                SeriesValues::Counts if step > 0 => 0.0,
+                // A missing rate was not measured.
+                _ => value + (next - value) * step as f64 / steps,
+            });
+        }
+    }
+    if kind != SeriesValues::Counter {
+        all.extend(values.last());
+    }
+    all.into_iter().map(|messages| messages / unit_s).collect()
+}
