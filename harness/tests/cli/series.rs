@@ -29,7 +29,8 @@ fn a_shrunken_day_with_a_backlog_passes_no_limit_on_latency_and_says_what_would_
     let record = record(dir.path());
     assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["received"], 85);
     let summary = in_one_line(&run.stdout);
-    assert!(summary.contains("inconclusive") && summary.contains("The run plays 24 h in 2 s"), "{summary}");
+    assert!(summary.starts_with("Gate inconclusive"), "{summary}");
+    assert!(record["warnings"].to_string().contains("The run plays 24 h in 2 s"), "{}", record["warnings"]);
     // In reality, 100 messages a second would pile up for six hours.
     let (_, after) = summary.split_once("in real time, about ").unwrap();
     let waiting: f64 = after.split(' ').next().unwrap().replace(',', "").parse().unwrap();
@@ -43,4 +44,18 @@ fn the_busiest_stretch_plays_in_real_time_and_its_folder_repeats_it() {
     assert_eq!(record(dir.path())["subjects"][0]["trials"][0]["delivery"]["received"], 90);
     let saved = fs::read_to_string(dir.path().join("reports/runs/latest/profile.toml")).unwrap();
     assert!(saved.contains("day.csv") && saved.contains("sha256") && !saved.contains("steps"), "{saved}");
+}
+
+#[test]
+fn an_overload_that_shrinks_to_a_few_messages_passes_no_limit_either() {
+    let dir = day("rate = { series = 'day.csv', scale = 0.36 }\nduration = '1s'");
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --gate p95<60s")));
+    assert_exit(&run, 3);
+    assert!(in_one_line(&run.stdout).contains("messages could wait"), "{}", text(&run.stdout));
+}
+
+#[test]
+fn a_shrunken_day_without_an_overload_does_not_fail() {
+    let dir = day("rate = { series = 'day.csv', scale = 0.05 }\nduration = '2s'");
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --gate p95<60s"))), 0);
 }

@@ -38,7 +38,8 @@ pub(crate) enum LimitOutcome {
     Passed,
     /// Inconclusive because the run is too coarse for the limit. A gate lets the run pass all the same, unless it is strict.
     ///
-    /// Either the comparison with a baseline is too uncertain, or outages may hide between two messages or commits.
+    /// The comparison with a baseline is too uncertain, outages may hide between two messages or commits, or an overload
+    /// may hide in a shrunken peak.
     Tolerated,
     Inconclusive,
     Failed,
@@ -154,11 +155,15 @@ impl<'r> Judge<'r> {
     pub(super) fn for_real_time(&self, verdict: LimitVerdict, phase: &str, measure: Measure) -> LimitVerdict {
         let shrinks =
             matches!(measure, Measure::Metric(metric) if metric.is_latency() || metric == Metric::Lag);
-        if shrinks
-            && verdict.outcome <= LimitOutcome::Tolerated
-            && let Some(backlog) = ShrunkenBacklog::in_phase(self.run, self.table, self.subject, phase)
-        {
+        if !shrinks || verdict.outcome > LimitOutcome::Tolerated {
+            return verdict;
+        }
+        if let Some(backlog) = ShrunkenBacklog::in_phase(self.run, self.table, self.subject, phase) {
             return verdict.in_doubt(LimitOutcome::Inconclusive, &backlog.doubt());
+        }
+        let series = self.run.planned(phase).and_then(|planned| planned.shrunken.as_ref());
+        if let Some(doubt) = series.and_then(|series| series.why_overload_may_hide()) {
+            return verdict.in_doubt(LimitOutcome::Tolerated, &doubt);
         }
         verdict
     }

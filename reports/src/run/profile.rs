@@ -40,8 +40,8 @@ pub(crate) struct PlannedPhase {
     pub(crate) is_measured: bool,
     pub(crate) is_open: bool,
     length: Option<jiff::SignedDuration>,
-    /// How long its series took in reality.
-    real_time_s: Option<f64>,
+    /// `None` unless it plays a series in less than its real time.
+    pub(crate) shrunken: Option<ShrunkenSeries>,
     consumes: bool,
     rate_varies: bool,
     /// The highest rate that it names. `None` for a closed phase and a trace.
@@ -50,11 +50,20 @@ pub(crate) struct PlannedPhase {
     pub(crate) as_written: Value,
 }
 
-impl PlannedPhase {
-    /// The seconds that its series took in reality, and those in which it plays them. `None` unless it shrinks that time.
-    pub(crate) fn shrunken_s(&self) -> Option<[f64; 2]> {
-        let (real_s, played_s) = (self.real_time_s?, self.length?.as_secs_f64());
-        if played_s > 0.0 && played_s < real_s { Some([real_s, played_s]) } else { None }
+#[derive(Clone, Debug)]
+pub(crate) struct ShrunkenSeries {
+    /// The rates of its equally long steps.
+    pub(crate) steps_per_s: Vec<f64>,
+    pub(crate) real_s: f64,
+    pub(crate) played_s: f64,
+}
+
+impl ShrunkenSeries {
+    fn of_phase(phase: &Value) -> Option<Self> {
+        let real_s = seconds(phase["rate"]["real_time"].as_str()?)?;
+        let played_s = seconds(phase["duration"].as_str()?)?;
+        let steps_per_s = phase["rate"]["steps"].as_array()?.iter().filter_map(peak_per_s).collect();
+        if played_s > 0.0 && played_s < real_s { Some(Self { steps_per_s, real_s, played_s }) } else { None }
     }
 }
 
@@ -170,7 +179,7 @@ impl From<Value> for Profile {
             is_measured: phase["measured"] != false,
             is_open: phase["model"] == "open",
             length: phase["duration"].as_str().and_then(length),
-            real_time_s: phase["rate"]["real_time"].as_str().and_then(seconds),
+            shrunken: ShrunkenSeries::of_phase(phase),
             consumes: !only_publishes && phase["consumers"].as_str().is_none_or(|state| state == "running"),
             rate_varies: phase["rate"].is_object() || phase["rate"].is_array(),
             peak_per_s: peak_per_s(&phase["rate"]),

@@ -1,5 +1,7 @@
 //! One series of a file, before its numbers are read, and the choice among several.
 
+use std::time::Duration;
+
 /// An error lists at most so many names, and so many characters of each.
 const LISTED_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 120;
@@ -10,6 +12,10 @@ pub(super) struct Column {
     pub(super) name: String,
     /// All that the file says about it, with its name. They may tell what its numbers are.
     pub(super) titles: Vec<String>,
+    /// Further names for `column`, like the values of its labels.
+    pub(super) aliases: Vec<String>,
+    /// The length of a step, if the file states it.
+    pub(super) step: Option<Duration>,
     /// What its numbers are, if the format of the file implies that.
     pub(super) values: Option<super::SeriesValues>,
     /// Whether a comma may be a decimal mark, because none separates the columns.
@@ -45,7 +51,7 @@ pub(super) fn choose(mut columns: Vec<Column>, wanted: Option<&str>) -> Result<C
     let lowercase = wanted.to_lowercase();
     let rules: [&dyn Fn(&Column) -> bool; 3] = [
         &|column| column.name == wanted,
-        &|column| column.titles.iter().any(|title| title.to_lowercase() == lowercase),
+        &|column| column.titles.iter().chain(&column.aliases).any(|title| title.to_lowercase() == lowercase),
         &|column| column.name.to_lowercase().contains(&lowercase),
     ];
     for fits in rules {

@@ -11,6 +11,8 @@ use crate::units::Span;
 const STEPS_MAX: u64 = 1_000_000;
 /// A time may be early or late by this share of a step.
 const JITTER: f64 = 0.25;
+/// The same where rows are missing. With more, and with steps below a second, the times of single messages would fit too.
+const JITTER_WITH_GAPS: f64 = 0.05;
 
 pub(super) struct Grid {
     pub(super) step: Duration,
@@ -110,14 +112,19 @@ fn steps_of(column: &Column, by_time: &[usize]) -> Result<(Duration, Vec<usize>)
     // A longer distance has a missing row in it.
     let mut single_ns = Vec::from_iter(gaps_ns.iter().copied().filter(|gap_ns| gap_ns / 2 < shortest_ns));
     single_ns.sort_unstable();
-    let step = Duration::from_nanos(single_ns[single_ns.len() / 2]);
+    let step = column.step.unwrap_or(Duration::from_nanos(single_ns[single_ns.len() / 2]));
+    let jitter = match single_ns.len() < gaps_ns.len() {
+        true if step < Duration::from_secs(1) => 0.0,
+        true => JITTER_WITH_GAPS,
+        false => JITTER,
+    };
 
     let mut places = vec![0];
     let mut total = 0.0;
     for (gap_ns, point) in gaps_ns.into_iter().zip(&points[1..]) {
         let steps = Duration::from_nanos(gap_ns).div_duration_f64(step);
         total += steps.round();
-        if (steps - steps.round()).abs() > JITTER || steps.round() < 1.0 {
+        if (steps - steps.round()).abs() > jitter || steps.round() < 1.0 {
             return Err(format!(
                 "{}: its time is {} after the one before, and a step is {}. A series has a value for each step; a file with a row for each message is a [workload.trace]",
                 point.place,

@@ -84,12 +84,16 @@ fn of_range(Range { mut metric, values }: Range) -> Result<Column, String> {
     let mut points = Vec::new();
     for (seconds, value) in values {
         let since_1970 = jiff::SignedDuration::try_from_secs_f64(seconds);
-        let time = since_1970.and_then(Timestamp::from_duration).map_err(|error| error.to_string())?;
+        let time = since_1970
+            .and_then(Timestamp::from_duration)
+            .and_then(|time| time.round(jiff::Unit::Millisecond))
+            .map_err(|error| error.to_string())?;
         points.push(point(time, &value)?);
     }
     Ok(Column {
         name,
-        titles: [own_name].into_iter().chain(metric.into_values()).collect(),
+        titles: vec![own_name],
+        aliases: metric.into_values().collect(),
         values: if is_counter { Some(SeriesValues::Counter) } else { None },
         points,
         ..Column::default()
@@ -102,7 +106,7 @@ fn of_metric_data(MetricData { id, label, timestamps, values }: MetricData) -> R
     }
     let points = timestamps.into_iter().zip(&values).map(|(time, value)| point(time, value));
     let points = points.collect::<Result<_, _>>()?;
-    Ok(Column { name: label.clone(), titles: vec![id, label], points, ..Column::default() })
+    Ok(Column { name: label.clone(), titles: vec![label], aliases: vec![id], points, ..Column::default() })
 }
 
 /// Each statistic, like `Sum`, is a series.

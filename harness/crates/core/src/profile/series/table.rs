@@ -7,6 +7,7 @@ use indexmap::IndexMap;
 use jiff::civil::Time;
 
 use super::column::{Column, Point};
+use super::titles;
 use super::values::{is_gap, is_number};
 use crate::profile::patterns::DateOrder;
 use crate::profile::time::{TimeError, Times};
@@ -19,6 +20,7 @@ const TIME_COLUMNS: usize = 4;
 const VALUES_MAX: usize = 1_000_000;
 /// The year 2001. A smaller number is a value, unless `time_format` says otherwise.
 const EARLIEST_NS: i64 = 1_000_000_000 * SECOND_NS;
+const TIMES_OF_DAY: [&str; 2] = ["%H:%M", "%H:%M:%S%.f"];
 const SECOND_NS: i64 = 1_000_000_000;
 const DAY_NS: i64 = 86_400 * SECOND_NS;
 
@@ -35,7 +37,8 @@ impl Row {
 
 pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, String> {
     let (separator, time_column) = find_layout(text, time_format)?;
-    let rows = rows(text, separator).collect::<Result<Vec<_>, _>>()?;
+    let mut rows = rows(text, separator).collect::<Result<Vec<_>, _>>()?;
+    join_dates_and_times(&mut rows, time_column);
     let mut clock = Clock::new(time_format, DateOrder::DayFirst);
     let begins_data = |row: &Row| {
         let mut others = row.cells.iter().enumerate().filter(|(column, _)| *column != time_column);
@@ -73,7 +76,7 @@ pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, Stri
         for &index in &of_numbers {
             let column = columns.entry((label.clone(), index)).or_insert_with(|| Column {
                 may_have_decimal_commas: separator != b',',
-                ..named(&head, index, &label, of_numbers.len())
+                ..named(&head, time_column, index, &label, of_numbers.len())
             });
             column.points.push(Point {
                 place: format!("line {}", row.line),
@@ -90,8 +93,20 @@ pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, Stri
     Ok(columns.into_values().collect())
 }
 
+/// A spreadsheet may have the time of day in the column after the date.
+fn join_dates_and_times(rows: &mut [Row], date_column: usize) {
+    let mut head = rows.iter().take(HEAD_ROWS);
+    if !head.any(|row| time_of_day_ns(row.cell(date_column + 1), &TIMES_OF_DAY).is_some()) {
+        return;
+    }
+    for row in rows.iter_mut().filter(|row| row.cells.len() > date_column + 1) {
+        let time = row.cells.remove(date_column + 1);
+        row.cells[date_column] = format!("{} {time}", row.cells[date_column]).trim().to_owned();
+    }
+}
+
 /// A column without points. `label` has the words of its rows, and the table has `count` columns of numbers.
-fn named(head: &[&Row], index: usize, label: &str, count: usize) -> Column {
+fn named(head: &[&Row], time_column: usize, index: usize, label: &str, count: usize) -> Column {
     let mut titles = Vec::new();
     let mut heading = "";
     for row in head {
@@ -109,7 +124,9 @@ fn named(head: &[&Row], index: usize, label: &str, count: usize) -> Column {
         _ => format!("{label} {heading}"),
     };
     titles.push(name.clone());
-    Column { name, titles, ..Column::default() }
+    let header = head.iter().rfind(|row| !row.cell(index).is_empty());
+    let step = titles::step(header.map_or("", |row| row.cell(time_column)), &titles);
+    Column { name, titles, step, ..Column::default() }
 }
 
 /// The rows that are not blank.
@@ -166,7 +183,7 @@ struct Clock<'f> {
     times: Times<'f>,
     /// It has no order of day and month until a date shows one.
     in_any_order: Times<'f>,
-    is_detected: bool,
+    time_format: &'f str,
     latest_ns: i64,
 }
 
@@ -175,40 +192,39 @@ impl<'f> Clock<'f> {
         Self {
             times: Times::new(time_format, Some(order)),
             in_any_order: Times::new(time_format, None),
-            is_detected: time_format == "auto",
+            time_format,
             latest_ns: 0,
         }
     }
 
     /// In either order of day and month.
     fn is_time(&mut self, text: &str) -> bool {
-        if !self.is_detected {
+        if self.time_format != "auto" {
             return self.read(text).is_ok();
         }
         let is_date = match self.in_any_order.read(text, false) {
             Ok(time_ns) => time_ns >= EARLIEST_NS,
             Err(error) => matches!(error, TimeError::DayOrMonth { .. }),
         };
-        is_date || time_of_day_ns(text).is_some()
+        is_date || time_of_day_ns(text, &TIMES_OF_DAY).is_some()
     }
 
     fn read(&mut self, text: &str) -> Result<i64, String> {
-        if self.is_detected
-            && let Some(within_day_ns) = time_of_day_ns(text)
-        {
-            // A time that is earlier than the one before it lies beyond midnight.
-            let until_next_ns = (within_day_ns - self.latest_ns).rem_euclid(DAY_NS);
-            self.latest_ns = self.latest_ns.saturating_add(until_next_ns);
-            return Ok(self.latest_ns);
-        }
-        self.times.read(text, false).map_err(|error| match error {
-            TimeError::Invalid(reason) => reason,
-            TimeError::DayOrMonth { .. } => unreachable!("the order is given"),
-        })
+        let reason = match self.times.read(text, false) {
+            Ok(time_ns) => return Ok(time_ns),
+            Err(TimeError::Invalid(reason)) => reason,
+            Err(TimeError::DayOrMonth { .. }) => unreachable!("the order is given"),
+        };
+        let patterns: &[&str] = if self.time_format == "auto" { &TIMES_OF_DAY } else { &[self.time_format] };
+        let within_day_ns = time_of_day_ns(text, patterns).ok_or(reason)?;
+        // A time that is earlier than the one before it lies beyond midnight.
+        let until_next_ns = (within_day_ns - self.latest_ns).rem_euclid(DAY_NS);
+        self.latest_ns = self.latest_ns.saturating_add(until_next_ns);
+        Ok(self.latest_ns)
     }
 }
 
-fn time_of_day_ns(text: &str) -> Option<i64> {
-    let time = ["%H:%M", "%H:%M:%S%.f"].into_iter().find_map(|pattern| Time::strptime(pattern, text).ok())?;
+fn time_of_day_ns(text: &str, patterns: &[&str]) -> Option<i64> {
+    let time = patterns.iter().find_map(|pattern| Time::strptime(pattern, text).ok())?;
     time.duration_since(Time::midnight()).as_nanos().try_into().ok()
 }

@@ -37,6 +37,10 @@ fn each_dashboards_export_gives_the_same_rates() {
         (each_minute("orders", &["600 req/s", "1.50K req/s", "0 req/s"]), ""),
         (each_minute("orders", &["600", "1.50 K", "0"]), per_second),
         (each_minute("orders", &["36 K ops/min", "90 K ops/min", "0"]), ""),
+        (each_minute("sum(increase(orders_total[5m]))", &["180000", "450000", "0"]), ", values = 'counts'"),
+        (each_minute("Count per 2 minutes", &["72000", "180000", "0"]), ""),
+        ("Date,Time,Count\n2026-12-04,23:59,36000\n2026-12-05,00:00,90000\n2026-12-05,00:01,0\n".to_owned(), ""),
+        ("Minute,orders/s\n0:0,600\n0:1,1500\n0:2,0\n".to_owned(), ", time_format = '%H:%M'"),
         (each_minute("sum(rate(orders_total[5m]))", &["600", "1.5e+03", "0"]), ""),
         ("\u{feff}sep=;\r\n\"Time\";\"orders/s\"\r\n1796378400000;600\r\n1796378460000;1500,0\r\n1796378520000;0\r\n".to_owned(), ""),
         ("Orders per second,\n\nTime,A\n12/04/2026 23:59,600\n12/05/2026 00:00,1500\n12/05/2026 00:01,0\n".to_owned(), ""),
@@ -94,6 +98,14 @@ fn a_missing_rate_lies_between_its_neighbours_and_a_missing_count_is_zero() {
 }
 
 #[test]
+fn a_step_that_the_file_states_holds_although_rows_are_missing() {
+    let wanted = (vec![1.0, 0.0, 2.0, 0.0, 0.0, 3.0], "6m".to_owned());
+    for head in ["@timestamp per minute,Count", "Full label,AWS/SQS NumberOfMessagesSent Sum 60"] {
+        assert_eq!(played(format!("{head}\n10:00,60\n10:02,120\n10:05,180\n"), ""), wanted);
+    }
+}
+
+#[test]
 fn busiest_plays_the_stretch_with_the_most_messages_and_scale_multiplies_it() {
     let file = each_minute("orders/s", &["1", "90", "1", "50", "60", "1"]);
     assert_eq!(played(&file, ", busiest = '2m'"), (vec![50.0, 60.0], "2m".to_owned()));
@@ -119,6 +131,21 @@ fn a_file_that_leaves_a_doubt_is_refused_with_the_way_out() {
     for (file, keys, wanted) in [
         (each_minute("orders", &["1", "2"]), "", "does not say whether its numbers are rates or counts"),
         (each_minute("rate(orders[5m]) * 60", &["1", "2"]), "", "rates or counts"),
+        (each_minute("\"histogram_quantile(0.95, rate(x[5m]))\"", &["1", "2"]), "", "rates or counts"),
+        (each_minute("Orders per minute (thousands)", &["1", "2"]), "", "rates or counts"),
+        (each_minute("MessagesInPerSec.Count", &["0", "60"]), "", "rates or counts"),
+        (each_minute("Count", &["9060", "9120", "9180", "9240"]), "", "rates or counts"),
+        (
+            r#"{"data":{"result":[{"metric":{"__name__":"queue_count","job":"count"},"values":[[0,"9"],[1,"2"],[2,"3"],[3,"1"]]}]}}"#.to_owned(),
+            "",
+            "rates or counts",
+        ),
+        (each_minute("Count", &["1.200", "900"]), "", "line 2: the mark in \"1.200\" may be"),
+        (
+            "at,bytes\n10:00:01.020,5\n10:00:03.333,5\n10:00:06.950,5\n10:00:07.102,5\n".to_owned(),
+            ", values = 'counts'",
+            "is a [workload.trace]",
+        ),
         (each_minute("GET /api/s", &["1", "2"]), "", "rates or counts"),
         (each_minute("orders", &["1 req/s", "2 req/s"]), ", values = 'counts'", "take out `values`"),
         (each_minute("orders", &["1 req/s", "2 req/min"]), "", "line 3: \"2 req/min\" has another unit"),

@@ -1,7 +1,7 @@
 //! Reads the numbers of a series, like `1.50 K req/s`, and finds out whether they are rates or counts.
 
-use super::SeriesValues;
 use super::column::Column;
+use super::{SeriesValues, titles};
 use crate::profile::number::{COMMA, POINT, Style, in_style};
 
 /// What stands in place of a missing value, in lower case.
@@ -56,14 +56,25 @@ pub(super) fn read(
         unit = unit.or(cell.unit);
         cells.push(Some(cell));
     }
-    let numbers = numbers(column, &cells)?;
+    let named = given.or(column.values).or_else(|| titles::kind(&column.titles));
+    let mut numbers = numbers(column, &cells, named == Some(SeriesValues::Counts))?;
     if let (Some(unit), Some(given)) = (unit, given)
         && unit != given
     {
         return Err(format!("its unit says that it has {}; take out `values`", unit.words()));
     }
-    let kind = unit.or(given).or(column.values).or_else(|| of_titles(&column.titles)).ok_or(QUESTION)?;
-    Ok((kind, numbers))
+    if unit.is_none()
+        && matches!(given, None | Some(SeriesValues::Counts))
+        && let Some(window) = titles::window(&column.titles)
+    {
+        numbers.iter_mut().flatten().for_each(|count| *count /= window.as_secs_f64());
+        return Ok((SeriesValues::PerSecond, numbers));
+    }
+    match (unit.or(given), named) {
+        (Some(kind), _) => Ok((kind, numbers)),
+        (None, Some(kind)) if is_plausible(kind, &numbers) => Ok((kind, numbers)),
+        _ => Err(QUESTION.to_owned()),
+    }
 }
 
 fn not_a_number(place: &str, cell: &str) -> String {
@@ -91,7 +102,7 @@ fn split(cell: &str) -> Option<Cell<'_>> {
 }
 
 /// `None` for any unit but that of a rate of messages.
-fn unit_of(word: &str) -> Option<SeriesValues> {
+pub(super) fn unit_of(word: &str) -> Option<SeriesValues> {
     let lowercase = word.to_lowercase();
     let (ends, kind) = UNITS.into_iter().find(|(ends, _)| ends.iter().any(|end| lowercase.ends_with(end)))?;
     let counted = ends.iter().find_map(|end| lowercase.strip_suffix(end))?;
@@ -102,8 +113,12 @@ fn unit_of(word: &str) -> Option<SeriesValues> {
     if is_whole_word && !is_of_data { Some(kind) } else { None }
 }
 
-/// All cells of a column have the same decimal mark.
-fn numbers(column: &Column, cells: &[Option<Cell<'_>>]) -> Result<Vec<Option<f64>>, String> {
+/// All cells of a column have the same decimal mark. Among counts, `1.200` may be a whole number in any table.
+fn numbers(
+    column: &Column,
+    cells: &[Option<Cell<'_>>],
+    are_counts: bool,
+) -> Result<Vec<Option<f64>>, String> {
     let all_in = |style| -> Result<Vec<Option<f64>>, String> {
         let mut numbers = Vec::new();
         for (cell, point) in cells.iter().zip(&column.points) {
@@ -116,8 +131,9 @@ fn numbers(column: &Column, cells: &[Option<Cell<'_>>]) -> Result<Vec<Option<f64
         }
         Ok(numbers)
     };
+    let has_point = || cells.iter().flatten().any(|cell| cell.magnitude == 1.0 && cell.digits.contains('.'));
     match (all_in(POINT), all_in(COMMA)) {
-        (Ok(with_point), Ok(with_comma)) if column.may_have_decimal_commas => {
+        (Ok(with_point), Ok(with_comma)) if column.may_have_decimal_commas || are_counts && has_point() => {
             let Some(at) = with_point.iter().zip(&with_comma).position(|(one, other)| one != other) else {
                 return Ok(with_point);
             };
@@ -142,34 +158,13 @@ fn number(cell: &Cell<'_>, style: Style) -> Option<f64> {
     if messages >= 0.0 && messages.is_finite() { Some(messages) } else { None }
 }
 
-/// What the titles say, if they leave no doubt.
-fn of_titles(titles: &[String]) -> Option<SeriesValues> {
-    let text = titles.join(" ").to_lowercase();
-    let words = || text.split(|sign: char| !sign.is_alphanumeric() && sign != '/');
-    let letters = String::from_iter(text.chars().filter(|sign| sign.is_alphanumeric()));
-    // A query with arithmetic may have any unit, and a path like `/api/s` has none.
-    let is_query = text.contains("rate(");
-    if text.contains('*') || is_query && text.contains('/') || letters.contains("byte") {
-        None
-    } else if is_query || letters.contains("persec") {
-        Some(SeriesValues::PerSecond)
-    } else if letters.contains("permin") {
-        Some(SeriesValues::PerMinute)
-    } else if letters.contains("perhour") {
-        Some(SeriesValues::PerHour)
-    } else if let Some(unit) =
-        words().filter(|word| !word.starts_with('/') && *word != "ops").find_map(unit_of)
-    {
-        Some(unit)
-    } else if titles.iter().any(|title| is_title_of_counts(title)) {
-        Some(SeriesValues::Counts)
-    } else {
-        None
+/// Whether the numbers behave as those of this kind do. A counter seldom falls, and nothing else only creeps up.
+fn is_plausible(kind: SeriesValues, numbers: &[Option<f64>]) -> bool {
+    let known = Vec::from_iter(numbers.iter().flatten());
+    let falls = known.array_windows().filter(|[earlier, later]| later < earlier).count();
+    match known[..] {
+        _ if kind == SeriesValues::Counter => falls <= 1.max(known.len() / 10),
+        [first, _, _, .., last] => falls > 0 || last == first || *last > 1.5 * first,
+        _ => true,
     }
-}
-
-/// Kibana's count of documents, or CloudWatch's statistic `Sum`.
-fn is_title_of_counts(title: &str) -> bool {
-    let is_of_kibana = ["count", "count of records", "doc_count"].contains(&title.to_lowercase().as_str());
-    is_of_kibana || title.split([' ', ':']).any(|word| word == "Sum") && !title.starts_with("Sum of")
 }
