@@ -229,8 +229,10 @@ impl<'r> SubjectChanges<'r> {
                 // Between two that fall behind, the rate tells which is worse.
                 let rate = rate_metric(runs, phase);
                 figures.push(change);
-                figures.extend(MainChange::in_phase(runs, sides, phase, rate));
-                compared.push((rate, phase.clone()));
+                if !compared.contains(&(rate, phase.clone())) {
+                    figures.extend(MainChange::in_phase(runs, sides, phase, rate));
+                    compared.push((rate, phase.clone()));
+                }
             }
         }
         let mut also_worse = Vec::new();

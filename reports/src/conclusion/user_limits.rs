@@ -1,6 +1,7 @@
 //! The limits that the user has set on single figures, by gates or by an objective. Tables mark what missed them, and
 //! charts draw them. Whether a limit failed is decided in [`limit`](super::limit).
 
+use indexmap::IndexSet;
 use queuebench_model::{
     Metric, Verdict,
     condition::{LedgerCount, Operator},
@@ -73,6 +74,28 @@ impl Concluded {
         limits.any(|limit| limit.is_unmet && !limit.operator.holds(figure, limit.value))
     }
 
+    /// The same for a `quantile` of the latency to which `like` belongs.
+    pub(crate) fn percentile_misses_limit(
+        &self,
+        subject: &Subject,
+        phase: &str,
+        like: Metric,
+        quantile: f64,
+        us: f64,
+    ) -> bool {
+        let mut metrics = self.limited_percentiles(like).into_iter();
+        metrics.any(|metric| {
+            metric.quantile() == Some(quantile) && self.misses_limit(subject, phase, metric, us)
+        })
+    }
+
+    /// Each percentile or mean with a limit, of the latency to which `like` belongs.
+    pub(crate) fn limited_percentiles(&self, like: Metric) -> Vec<Metric> {
+        let metrics =
+            self.limits.iter().map(|limit| limit.metric).filter(|metric| is_same_latency(*metric, like));
+        Vec::from_iter(IndexSet::<_>::from_iter(metrics))
+    }
+
     pub(crate) fn mark(&self, subject: &Subject, phase: &str, metric: Metric) -> Mark {
         let median = if subject.has_failed(phase, metric) {
             Some(f64::INFINITY)
@@ -121,7 +144,7 @@ impl Concluded {
         })
     }
 
-    /// Each subject's strictest limit on this metric, in one phase or in all. Those that were missed come first.
+    /// Each subject's strictest limit on this metric, in one phase or in each. Those that were missed come first.
     pub(crate) fn drawn_limits(&self, phase: Option<&str>, metric: Metric) -> Vec<DrawnLimit> {
         let mut candidates = Vec::from_iter(self.limits.iter().filter(|limit| limit.metric == metric));
         candidates.retain(|limit| phase.is_none_or(|phase| limit.phase == phase));
@@ -129,7 +152,10 @@ impl Concluded {
 
         let mut strictest: Vec<&UserLimit> = Vec::new();
         for &limit in &candidates {
-            match strictest.iter_mut().find(|known| known.subject == limit.subject) {
+            match strictest
+                .iter_mut()
+                .find(|known| known.subject == limit.subject && known.phase == limit.phase)
+            {
                 Some(known)
                     if limit.value != known.value && known.operator.holds(limit.value, known.value) =>
                 {
@@ -292,4 +318,10 @@ impl Concluded {
         }
         all
     }
+}
+
+fn is_same_latency(one: Metric, other: Metric) -> bool {
+    one == other
+        || one.is_end_to_end() && other.is_end_to_end()
+        || one.is_response_time() && other.is_response_time()
 }

@@ -13,17 +13,27 @@ pub(super) fn lines(run: &Concluded, phase: Option<&str>, metric: Metric) -> Vec
     run.drawn_limits(phase, metric).iter().map(line).collect()
 }
 
-/// For a chart of every percentile of the latency to which `like` belongs.
-pub(super) fn lines_of_percentiles(run: &Concluded, phase: Option<&str>, like: Metric) -> Vec<Limit> {
-    let mut metrics = Vec::new();
-    for (metric, _) in run.limited_metrics() {
-        let is_alike = if like.is_end_to_end() { metric.is_end_to_end() } else { metric.is_response_time() };
-        if is_alike && !metrics.contains(&metric) {
-            metrics.push(metric);
+/// For a chart of what one consumer group gets. A limit is on the sum of all groups.
+pub(super) fn lines_for_one_group(run: &Concluded, metric: Metric) -> Vec<Limit> {
+    let groups = run.profile.consumer_groups;
+    let mut all = lines(run, None, metric);
+    if metric == Metric::Received && groups > 1 {
+        for limit in &mut all {
+            limit.value /= groups as f64;
+            limit.label += &format!(", divided among {groups} groups");
         }
     }
+    all
+}
+
+/// For a chart of every percentile of the latency to which `like` belongs.
+pub(super) fn lines_of_percentiles(run: &Concluded, phase: Option<&str>, like: Metric) -> Vec<Limit> {
+    let metrics = run.limited_percentiles(like);
     let drawn = metrics.into_iter().flat_map(|metric| run.drawn_limits(phase, metric));
-    drawn.map(|limit| line_with_metric(&limit)).collect()
+    // The chart's title says which latency it is.
+    drawn
+        .map(|limit| line_with_name(&limit, limit.metric.title().rsplit(' ').next().unwrap_or_default()))
+        .collect()
 }
 
 /// For a chart of one subject.
@@ -35,7 +45,10 @@ pub(super) fn lines_of_subject(
 ) -> Vec<Limit> {
     let drawn = metrics.iter().flat_map(|metric| run.drawn_limits(phase, *metric));
     let own = drawn.filter_map(|limit| limit.of_subject(&subject.name));
-    own.map(|limit| if metrics.len() > 1 { line_with_metric(&limit) } else { line(&limit) }).collect()
+    own.map(
+        |limit| if metrics.len() > 1 { line_with_name(&limit, &limit.metric.title()) } else { line(&limit) },
+    )
+    .collect()
 }
 
 /// Like `limit 10 ms for redis`.
@@ -43,15 +56,15 @@ pub(super) fn line(limit: &DrawnLimit) -> Limit {
     Limit { value: limit.value, label: format!("limit {}{}", amount(limit), scope(limit)) }
 }
 
-/// Like `limit of end to end p99 for redis: 10 ms`, for a chart of several metrics.
-fn line_with_metric(limit: &DrawnLimit) -> Limit {
-    let label = format!("limit of {}{}: {}", limit.metric.title(), scope(limit), amount(limit));
-    Limit { value: limit.value, label }
+/// Like `limit of p99 for redis: 10 ms`, for a chart of several metrics.
+fn line_with_name(limit: &DrawnLimit, name: &str) -> Limit {
+    Limit { value: limit.value, label: format!("limit of {name}{}: {}", scope(limit), amount(limit)) }
 }
 
 fn amount(limit: &DrawnLimit) -> String {
     match limit.metric.unit() {
-        Unit::Microseconds => latency_tick(limit.value),
+        // One from a baseline has many digits.
+        Unit::Microseconds => latency_tick(format!("{:.2e}", limit.value).parse().unwrap_or(limit.value)),
         unit => Scale::alone(unit, limit.value),
     }
 }

@@ -115,12 +115,18 @@ impl Column {
                 columns.push(Self::Held(metric, phase));
             }
         }
-        for (metric, phase) in run.missed_metrics() {
-            if !columns
-                .iter()
-                .any(|column| matches!(column, Self::Figure(of, at) if *of == metric && *at == phase))
-            {
-                columns.push(Self::Missed(metric, phase));
+        let missed = run.missed_metrics();
+        for (metric, phase) in &missed {
+            // These are the same in every phase, so one marked column is enough.
+            let is_of_whole_trial = matches!(metric, Metric::CpuPerMessage | Metric::RssPeak);
+            let shows_it = |column: &Self| match column {
+                Self::Figure(of, at) | Self::Missed(of, at) if of == metric => {
+                    at == phase || is_of_whole_trial && missed.contains(&(*of, at.clone()))
+                }
+                _ => false,
+            };
+            if !columns.iter().any(shows_it) {
+                columns.push(Self::Missed(*metric, phase.clone()));
             }
         }
         let is_cost = |column: &Self| matches!(column, Self::Figure(metric, _) if metric.is_cost());

@@ -150,13 +150,15 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
             let outage = marked(outage, is_missed(Metric::Unavailable, result.outage_s * 1e6));
             let p95_us = result.slowdown.and_then(|slowdown| slowdown.p95_us);
             let recovery_us = result.recovery_s.map_or(f64::INFINITY, |seconds| seconds * 1e6);
+            let is_delay_missed =
+                result.longest_delay_s.is_some_and(|seconds| is_missed(Metric::EndToEndMax, seconds * 1e6));
             rows.push([
                 Some(format!("{}: {}{when}", subject.name, and(&distinct(&faults)))),
                 (!result.is_only_slow()).then_some(outage),
                 p95_us.map(|us| marked(latency(us), is_missed(Metric::FaultP95, us))),
                 result.slowdown.and_then(|slowdown| slowdown.usual_p95_us).map(latency),
                 Some(hit(result.hit)),
-                Some(or_dash(result.longest_delay())),
+                Some(marked(or_dash(result.longest_delay()), is_delay_missed)),
                 Some(marked(result.recovery(), is_missed(Metric::Recovery, recovery_us))),
             ]);
         }

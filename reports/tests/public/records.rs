@@ -165,12 +165,8 @@ fn the_page_of_a_service_opens_with_its_lag_and_names_its_broker() {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/1c4d65c8.tar.gz");
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(root.path()).status();
     assert!(unpacked.unwrap().success(), "tar and gzip are needed");
-    let with_objective = [
-        "Lag: messages without a result",
-        "p95, at each message",
-        "limit of end to end p99: ",
-        ">largest lag<",
-    ];
+    let with_objective =
+        ["Lag: messages without a result", "p95, at each message", "limit of p99: ", ">largest lag<"];
     let with_group_alone = ["Lag: messages that the group", "Upper bound of the p95", ">Largest lag<", ">≤"];
     for (id, wanted) in [
         ("20270102T215149Z-load-b92325-dcaf6f", with_objective),

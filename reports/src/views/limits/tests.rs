@@ -35,7 +35,8 @@ fn a_chart_of_a_limited_metric_draws_the_limit() {
     for chart in ["latency-0", "end-to-end-0", "rate-0"] {
         assert_eq!(labels(&page, chart), ["limit 500 ms"], "{chart}");
     }
-    for chart in ["percentiles-0", "time-0", "parts-0"] {
+    assert_eq!(labels(&page, "percentiles-0"), ["limit of p95: 500 ms"]);
+    for chart in ["time-0", "parts-0"] {
         assert_eq!(labels(&page, chart), ["limit of end to end p95: 500 ms"], "{chart}");
     }
 }
@@ -50,15 +51,34 @@ fn a_chart_draws_the_strictest_limit_of_each_system_and_says_whose_it_is() {
 }
 
 #[test]
-fn a_chart_of_all_phases_names_the_only_one_that_has_the_limit() {
-    let page = page_with(&["*.steady-10k.p95 < 500ms"]);
-    assert_eq!(labels(&page, "rate-0"), ["limit 500 ms in steady-10k"]);
+fn a_chart_of_all_phases_draws_the_limit_of_each() {
+    let page = page_with(&["*.steady-2k.p95 < 123.456ms", "*.steady-10k.p95 < 500ms"]);
+    assert_eq!(labels(&page, "rate-0"), ["limit 123 ms in steady-2k", "limit 500 ms in steady-10k"]);
+}
+
+#[test]
+fn the_data_of_a_chart_marks_the_percentile_that_missed() {
+    let page = page_with(&["nats.*.p95 < 1us"]);
+    for chart in ["latency-0", "percentiles-0", "parts-1"] {
+        let figure = between(&page, &format!("<title id=\"chart-{chart}"), "</figure>");
+        assert_eq!(figure.matches('✗').count(), 1, "{chart}");
+    }
+}
+
+#[test]
+fn a_chart_of_one_group_draws_its_share_of_a_limit_on_all() {
+    let (mut run, _) = sample::run();
+    run.profile["workload"]["groups"] = 2.into();
+    add_gate(&mut run, "*.*.received_per_s > 900", None);
+    let run = crate::conclusion::Concluded::of_record(&run);
+    let lines = super::lines_for_one_group(&run, queuebench_model::Metric::Received);
+    assert_eq!((lines[0].value, &*lines[0].label), (450.0, "limit 900/s, divided among 2 groups"));
 }
 
 #[test]
 fn a_chart_by_percentile_draws_the_limit_of_each_percentile() {
     let page = page_with(&["p50 < 100ms", "p99 < 500ms", "*.*.response_p99_us < 300ms"]);
-    let wanted = ["limit of end to end p50: 100 ms", "limit of end to end p99: 500 ms"];
+    let wanted = ["limit of p50: 100 ms", "limit of p99: 500 ms"];
     assert_eq!(labels(&page, "percentiles-0"), wanted);
 }
 
@@ -96,7 +116,7 @@ fn a_comparison_marks_the_figure_in_each_of_its_tables_and_draws_the_limit() {
     assert_eq!(marks("id=\"ratios\"", "</details>"), 1, "figure by figure");
     assert_eq!(marks("id=\"trials-A\"", "</details>"), 0);
     assert_eq!(marks("id=\"trials-B\"", "</details>"), after.subjects[1].trials.len() + 1, "with the median");
-    assert_eq!(labels(&page, "limited-0"), ["limit 100 µs for nats"]);
+    assert_eq!(labels(&page, "limited-0"), ["limit 100 µs for nats (B)"]);
 }
 
 #[test]

@@ -20,13 +20,15 @@ use crate::{
 
 /// Opacity of the first run's curves; that of the last is 1.
 const PALEST: f64 = 0.45;
+/// A chart has room for the labels of so many limits.
+const LIMITS_MAX: usize = 8;
 
 /// `None` if no run has a curve.
 pub(super) fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
     let mut joined: Option<Chart> = None;
     for LabelledRun { letter, run, .. } in runs.iter().rev() {
         let Some(curves) = run.curves() else { continue };
-        let limits = latest_limits(runs, |run| limits::lines(run, None, curve::metric(run.counted)));
+        let limits = limits_of_all(runs, |run| limits::lines(run, None, curve::metric(run.counted)));
         let mut chart = curve::chart("chart-curve", curve::TITLE, curves, limits, palette).with_caption("");
         let Plot::LoadCurve(LoadCurve { lines, .. }) = &mut chart.plot else { continue };
         for line in lines.iter_mut() {
@@ -77,7 +79,7 @@ pub(super) fn sections(
         let chart = dots_of(&format!("chart-limited-{index}"), phase, *metric, runs, palette)?;
         Some(chart.with_caption(&format!("{}, {phase}", metric.title())))
     });
-    let text = "Each system in every run, against the latest limit. Lower is better.";
+    let text = "Each system in every run, against the limits. Lower is better.";
     let limited = section("limited", "Latencies with a limit", text, "three", charts.collect());
     let text = "Each system in every run, with intervals over trials. Lower is better.";
     let end_to_end =
@@ -96,10 +98,24 @@ pub(super) fn sections(
     [limited, end_to_end, response, throughput, finished, percentiles].into_iter().flatten().collect()
 }
 
-/// Those of the latest run that has any.
-fn latest_limits(runs: &[LabelledRun<'_>], limits_of: impl Fn(&Concluded) -> Vec<Limit>) -> Vec<Limit> {
-    let mut of_runs = runs.iter().rev().map(|one| limits_of(one.run));
-    of_runs.find(|limits| !limits.is_empty()).unwrap_or_default()
+/// The limits of the runs, the latest first. A label names the runs that have it, unless all do.
+fn limits_of_all(runs: &[LabelledRun<'_>], limits_of: impl Fn(&Concluded) -> Vec<Limit>) -> Vec<Limit> {
+    let mut all: Vec<(Limit, Vec<&str>)> = Vec::new();
+    for one in runs.iter().rev() {
+        for limit in limits_of(one.run) {
+            match all.iter_mut().find(|(known, _)| *known == limit) {
+                Some((_, letters)) => letters.insert(0, one.letter),
+                None => all.push((limit, vec![one.letter])),
+            }
+        }
+    }
+    all.truncate(LIMITS_MAX);
+    for (limit, letters) in &mut all {
+        if letters.len() < runs.len() {
+            limit.label += &format!(" ({})", letters.join(", "));
+        }
+    }
+    all.into_iter().map(|(limit, _)| limit).collect()
 }
 
 /// `None` if no run has the figure.
@@ -131,7 +147,7 @@ fn dots_of(
     }
     let title = format!("{}, {phase}, run by run", metric.title());
     let description = "A dot for each system and run, with its interval.";
-    let limits = latest_limits(runs, |run| limits::lines(run, Some(phase), metric));
+    let limits = limits_of_all(runs, |run| limits::lines(run, Some(phase), metric));
     let dots = Dots::new(rows, limits, tick_of(metric.unit()));
     let chart = Chart::new(id, &title, description, Plot::Dots(dots));
     Some(chart.with_caption(phase).with_data(&["System and run", "Median"], cells))
@@ -170,7 +186,7 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let title = format!("{latency} by percentile, {phase}, run by run");
     let id = format!("chart-percentiles-{index}");
     let description = "A curve for each system and run.";
-    let limits = latest_limits(runs, |run| limits::lines_of_percentiles(run, Some(phase), metric));
+    let limits = limits_of_all(runs, |run| limits::lines_of_percentiles(run, Some(phase), metric));
     let chart = Chart::new(&id, &title, description, Plot::Percentiles { curves, highest, limits });
     Some(
         chart

@@ -12,17 +12,20 @@ use crate::{
     conclusion::Subject,
     histograms::Kind,
     run::{Counted, Proof},
-    text::{Scale, and, count, millis, or_dash, significant},
+    text::{Scale, and, count, millis, or_dash},
     views::{
         chart::{Section, section},
         limits,
     },
+    words::marks::marked,
 };
 
 /// Highest quantile that the percentile curve shows, given enough samples.
 const RAREST: f64 = 0.999_99;
 /// Steps of the percentile curve between two powers of ten.
 const STEPS_PER_DECADE: i32 = 24;
+/// The quantiles of a bar in "Where the time goes".
+const PART_LEVELS: [f64; 3] = [0.5, 0.95, 0.99];
 
 impl Sections<'_> {
     pub(super) fn by_percentile(&self) -> Vec<Section> {
@@ -98,11 +101,8 @@ impl Sections<'_> {
         let rows = merged.iter().map(|(subject, histogram)| {
             let served_share = subject.served_share(phase, metric, histogram.len());
             let at = |level: f64| {
-                if level > served_share {
-                    "failed".to_owned()
-                } else {
-                    ms(histogram.value_at_quantile(level / served_share))
-                }
+                let us = us_among_all(histogram, served_share, level);
+                marked(ms_or_failed(us), self.run.percentile_misses_limit(subject, phase, metric, level, us))
             };
             let mut row = vec![subject.name.clone(), count(histogram.len())];
             row.extend(levels.iter().map(|level| {
@@ -153,9 +153,13 @@ impl Sections<'_> {
             let id = format!("chart-parts-{index}");
             let names: Vec<_> = kinds.iter().map(|(name, ..)| *name).collect();
             let heading = format!("{}: {}", subject.name, and(&names));
-            let rows = parts.iter().map(|part| {
-                let figures =
-                    [0, 1, 2].map(|at| or_dash(part.us.as_ref().map(|(us, _)| ms_or_failed(us[at]))));
+            let rows = parts.iter().zip(&kinds).map(|(part, (.., metric))| {
+                let figures = [0, 1, 2].map(|at| {
+                    let Some((us, _)) = &part.us else { return or_dash(None) };
+                    let is_missed =
+                        self.run.percentile_misses_limit(subject, &phase, *metric, PART_LEVELS[at], us[at]);
+                    marked(ms_or_failed(us[at]), is_missed)
+                });
                 [part.name.to_owned()].into_iter().chain(figures).collect()
             });
             let plot = Parts {
@@ -187,7 +191,7 @@ impl Sections<'_> {
         // A request that failed was still sent on time.
         let served_share =
             if kind == Kind::ScheduleLag { 1.0 } else { subject.served_share(phase, metric, merged.len()) };
-        let us = [0.5, 0.95, 0.99].map(|level| us_among_all(&merged, served_share, level));
+        let us = PART_LEVELS.map(|level| us_among_all(&merged, served_share, level));
         let label = match us.map(f64::is_finite) {
             [_, _, true] => Scale::alone(Unit::Microseconds, us[1]),
             [_, true, false] => "p99 failed".to_owned(),
@@ -235,8 +239,4 @@ pub(crate) fn percentile_points(
 
 fn us_at(histogram: &Histogram<u64>, quantile: f64) -> f64 {
     histogram.value_at_quantile(quantile) as f64 / 1_000.0
-}
-
-fn ms(ns: u64) -> String {
-    significant(ns as f64 / 1e6, 3)
 }

@@ -46,7 +46,7 @@ impl Sections<'_> {
         let done = if counted == Counted::Messages { "delivered" } else { "completed" };
         let is_by_due_time = longest.phases.iter().any(|phase| phase.timeline.is_some());
         let is_end_to_end = counted == Counted::Messages;
-        let rate_limits = limits::lines(self.run, None, super::rate_metric(is_end_to_end));
+        let rate_limits = limits::lines_for_one_group(self.run, super::rate_metric(is_end_to_end));
         let top = Limit::values(&rate_limits).fold(highest.min(RATE_AXIS * highest_offered), f64::max);
         let plot = ReplayPlot {
             offered,

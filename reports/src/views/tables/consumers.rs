@@ -85,7 +85,10 @@ fn deliveries(run: &Concluded, subject: &Subject, jobs: ConsumerJobs) -> Row {
         count(jobs.done),
         count(jobs.retries),
         marked(count(jobs.dead_lettered), run.count_misses_limit(subject, LedgerCount::DeadLetters)),
-        count(jobs.duplicates),
+        marked(
+            count(jobs.duplicates),
+            jobs.duplicates > 0 && run.count_misses_limit(subject, LedgerCount::Duplicated),
+        ),
         count(jobs.cleared),
         or_dash(jobs.done_out_of_order.map(count)),
     ]

@@ -54,10 +54,10 @@ pub(super) fn percentiles(
     chart(caption, width.size(), margin(curves, width), axes, |sheet| {
         sheet.x_axis(&sheet.x.ticks(8), percent_tick);
         sheet.y_axis(&sheet.y.ticks(7), latency_tick);
-        sheet.limits(limits);
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 2.0, curve.opacity);
         }
+        sheet.limits(limits);
         labels(sheet, curves, width);
     })
 }
@@ -71,7 +71,6 @@ pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limits: &[Limit], w
         let most = if width == Width::Wide { 8 } else { 4 };
         sheet.x_axis(&sheet.x.ticks(most), rate_tick);
         sheet.y_axis(&sheet.y.ticks(7), latency_tick);
-        sheet.limits(limits);
         for curve in curves {
             sheet.curve(curve.points.clone(), curve.ink, 1.5, 0.6);
             // A curve with many points shows time windows and should read as one line.
@@ -84,6 +83,7 @@ pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], limits: &[Limit], w
                 }
             }
         }
+        sheet.limits(limits);
         labels_at_points(sheet, curves, width);
     })
 }

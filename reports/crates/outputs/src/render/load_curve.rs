@@ -78,13 +78,13 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
             false,
             &plot.rate_title,
         );
-        sheet.limits(&plot.limits);
         for line in &plot.lines {
             band(sheet, line);
         }
         for line in &plot.lines {
             draw_line(sheet, line);
         }
+        sheet.limits(&plot.limits);
         hints(sheet, &Vec::from_iter(points()));
         curves::labels_at_points(sheet, &named, width);
         for LegendEntry { shape, ink, label, place: (x, y) } in &legend {

@@ -61,8 +61,6 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         time_axis(sheet, if is_wide { 12 } else { 4 });
         rates.y_axis(&rates.y.ticks(3), tick);
         latencies.y_axis(&latencies.y.ticks(5), latency_tick);
-        rates.limits(&plot.rate_limits);
-        latencies.limits(&plot.latency_limits);
         for line in &plot.lines {
             for corners in line.backlog.iter().flat_map(|backlog| &backlog.areas) {
                 rates.area(corners.clone(), line.rate_per_s.ink, BACKLOG_OPACITY);
@@ -74,6 +72,8 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         }
         // It lies on top, because a subject that keeps up would cover it.
         rates.line(&plot.offered);
+        rates.limits(&plot.rate_limits);
+        latencies.limits(&plot.latency_limits);
         backlog_labels(&rates, plot);
         for (panel, title) in [(&rates, &plot.rate_title), (&latencies, &plot.latency_title)] {
             let title = shortened(title, size.width.into());

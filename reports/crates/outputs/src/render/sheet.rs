@@ -151,7 +151,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// Labelled lines across the chart, at values of the y axis.
+    /// Labelled lines across the chart, at values of the y axis. Drawn after the curves, so that none runs through a label.
     pub(super) fn limits(&self, limits: &[Limit]) {
         self.limits_labelled_on(HPos::Left, limits);
     }

@@ -52,9 +52,9 @@ pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String
             for area in &panel.areas {
                 part.area(area.corners.clone(), area.ink, area.opacity);
             }
+            panel.lines.iter().for_each(|line| part.line(line));
             // On the left, a label would meet the panel's title, or a latency that rises.
             part.limits_labelled_on(HPos::Right, &panel.limits);
-            panel.lines.iter().for_each(|line| part.line(line));
             labels(&part, &panel.labels, width);
             part.text(
                 (0.0, top - 9.0),

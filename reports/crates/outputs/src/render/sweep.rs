@@ -44,7 +44,6 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &SweepPlot, width: Width) -> Str
     chart(caption, size, margin, (Axis::linear(-PADDING, 1.0 + PADDING), plot.axis.clone()), |sheet| {
         x_axis(sheet, plot);
         sheet.y_axis(&sheet.y.ticks(6), plot.tick);
-        sheet.limits(&plot.limits);
         for (line, &Curve { ink, .. }) in marks.iter().zip(&curves) {
             // A point without a figure leaves a gap.
             for stretch in
@@ -64,6 +63,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &SweepPlot, width: Width) -> Str
                 }
             }
         }
+        sheet.limits(&plot.limits);
         curves::labels(sheet, &curves, width);
     })
 }

@@ -26,8 +26,8 @@ pub(super) fn draw(caption: &Caption<'_>, panel: &Panel) -> String {
             let x = x.min(f64::from(SIZE.width) - text_width(&word) / 2.0);
             sheet.text((x, sheet.bottom + 17.0), HPos::Center, Ink::Dim, false, &word);
         }
-        sheet.limits(&panel.limits);
         panel.lines.iter().for_each(|line| sheet.line(line));
+        sheet.limits(&panel.limits);
         fault_words(sheet, panel);
         sheet.text((MARGIN.left, 12.0), HPos::Left, panel.ink, true, &shortened(&panel.name, 200.0));
     })

@@ -35,8 +35,8 @@ impl Timeline {
             sheet.x_axis(&sheet.x.ticks(if width == Width::Wide { 8 } else { 4 }), |s| {
                 format!("{} s", trimmed(s))
             });
-            sheet.limits(&self.limits);
             self.lines.iter().for_each(|(_, line)| sheet.line(line));
+            sheet.limits(&self.limits);
             curves::labels(sheet, &ends, width);
             marks::draw(sheet, &self.marks, size.width.into());
         })
