@@ -13,7 +13,7 @@ fn day(phase: &str) -> Folder {
          [[phase]]\nname = 'day'\nmodel = 'open'\n{phase}"
     ));
     let export = "Time,orders\n00:00,10 req/s\n06:00,150 req/s\n12:00,0 req/s\n18:00,10 req/s\n";
-    fs::write(dir.path().join("day.csv"), export).unwrap();
+    fs::write(dir.path().join("day.csv"), export).expect("the file is written");
     dir
 }
 

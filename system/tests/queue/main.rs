@@ -1,5 +1,7 @@
 //! The queues that need no engine: the one in the process, and NATS.
 
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
 #[path = "../common/mod.rs"]
 mod common;
 mod memory;

@@ -1,5 +1,5 @@
 //! The NATS backend against a real nats-server with JetStream and file storage.
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![expect(clippy::print_stdout, reason = "tests")]
 
 mod access;
 mod conforms;

@@ -1,7 +1,5 @@
 //! Real nodes on real sockets and disks: forming a cluster, losing members, getting them back.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod api;
 mod clocks;
 mod disks;

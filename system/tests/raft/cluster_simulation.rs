@@ -4,8 +4,6 @@
 //! Raft is modelled by its guarantees and not tested here (`consensus.rs`). `QUEUEBENCH_SIM_SEEDS=10000` runs the long
 //! form, and `QUEUEBENCH_SIM_SEED=n` replays one storm. Both need `-- --ignored`.
 
-#![expect(clippy::unwrap_used, reason = "a simulation that cannot go on has failed")]
-
 mod consensus;
 mod invariants;
 mod leases;

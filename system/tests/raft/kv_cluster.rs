@@ -1,10 +1,6 @@
 //! Three real `kvnode` processes on loopback, killed, paused and refilled under load.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "helpers of tests fail the test, and say what they saw"
-)]
+#![expect(clippy::print_stderr, reason = "helpers of tests fail the test, and say what they saw")]
 
 mod cluster;
 mod compaction;
