@@ -9,7 +9,7 @@ use crate::{
     text::{significant, span},
 };
 
-const ADVICE: &str = "play the peak in real time, with `busiest` in place of `duration`";
+const ADVICE: &str = "play the peak in real time, with the key busiest in place of a duration";
 /// The steps with at least this share of the highest rate are its peak.
 const PEAK_SHARE: f64 = 0.9;
 /// In a peak of so many messages, an overload by a tenth leaves a backlog that shows.

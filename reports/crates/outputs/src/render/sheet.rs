@@ -158,16 +158,23 @@ impl Sheet<'_> {
 
     pub(super) fn limits_labelled_on(&self, side: HPos, limits: &[Limit]) {
         const LABEL_HEIGHT: f64 = 14.0;
-        let mut baselines = Vec::new();
-        for limit in limits {
-            let y = self.y_of(limit.value);
-            self.segment((self.left, y), (self.right, y), Ink::Neutral, 1.5);
-            // At the top, the label would meet what stands above the chart.
-            baselines.push(if y - self.top < 16.0 { y + LABEL_HEIGHT } else { y - 6.0 });
+        let lines_y = Vec::from_iter(limits.iter().map(|limit| self.y_of(limit.value)));
+        for y in &lines_y {
+            self.segment((self.left, *y), (self.right, *y), Ink::Neutral, 1.5);
         }
         let x = if matches!(side, HPos::Right) { self.right } else { self.left + 6.0 };
-        let baselines = spread_labels(&baselines, LABEL_HEIGHT, self.top, self.bottom - 4.0);
-        for (limit, baseline) in limits.iter().zip(baselines) {
+        let mut baselines: Vec<f64> = Vec::new();
+        for (limit, y) in limits.iter().zip(&lines_y) {
+            let is_free = |baseline: &f64| {
+                (self.top + 10.0..self.bottom).contains(baseline)
+                    && lines_y.iter().all(|line| !(baseline - 12.0..baseline + 4.0).contains(line))
+                    && baselines.iter().all(|other| (other - baseline).abs() >= LABEL_HEIGHT)
+            };
+            // The nearest free place, above the line before below it.
+            let mut places =
+                (0..100).flat_map(|far| [y - 6.0 - f64::from(far), y + LABEL_HEIGHT + f64::from(far)]);
+            let baseline = places.find(is_free).unwrap_or(y - 6.0);
+            baselines.push(baseline);
             self.text((x, baseline), side, Ink::Text, false, &limit.label);
         }
     }
