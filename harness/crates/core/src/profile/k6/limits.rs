@@ -41,9 +41,5 @@ pub(super) fn check(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result
 
 /// The highest rate of an imported phase. Only the system limits that of a closed one.
 fn peak_per_s(phase: &Phase) -> f64 {
-    match &phase.rate {
-        Some(RateShape::Constant(rate)) => rate.get(),
-        Some(RateShape::Ramp { from, to }) => from.get().max(to.get()),
-        _ => f64::INFINITY,
-    }
+    phase.rate.as_ref().and_then(RateShape::peak_per_s).unwrap_or(f64::INFINITY)
 }

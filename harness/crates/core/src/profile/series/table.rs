@@ -161,20 +161,27 @@ fn find_layout(text: &str, time_format: &str) -> Result<(u8, usize), String> {
     })
 }
 
-/// Only the distances between the times count. So of the two ways to read `04/12/2026`, the one that gives the shorter series
-/// is right.
+/// Only the distances between the times count. So where they can be read in several ways, the one that gives the shortest
+/// series is right: `04/12/2026` may have its day or its month first, and times of day may run backwards.
 fn read_times(data: &[Row], column: usize, time_format: &str) -> Result<Vec<i64>, String> {
-    let in_order = |order| -> Result<Vec<i64>, String> {
+    let read = |rows: &mut dyn Iterator<Item = &Row>, order| -> Result<Vec<i64>, String> {
         let mut clock = Clock::new(time_format, order);
-        let read =
-            |row: &Row| clock.read(row.cell(column)).map_err(|reason| format!("line {}: {reason}", row.line));
-        data.iter().map(read).collect()
+        rows.map(|row| clock.read(row.cell(column)).map_err(|reason| format!("line {}: {reason}", row.line)))
+            .collect()
     };
+    let mut backwards = read(&mut data.iter().rev(), DateOrder::DayFirst);
+    if let Ok(times_ns) = &mut backwards {
+        times_ns.reverse();
+    }
+    let readings = [
+        read(&mut data.iter(), DateOrder::DayFirst),
+        read(&mut data.iter(), DateOrder::MonthFirst),
+        backwards,
+    ];
     let length = |times_ns: &[i64]| Some(times_ns.iter().max()?.abs_diff(*times_ns.iter().min()?));
-    match (in_order(DateOrder::DayFirst), in_order(DateOrder::MonthFirst)) {
-        (Ok(day_first), Ok(month_first)) if length(&month_first) < length(&day_first) => Ok(month_first),
-        (Ok(times_ns), _) | (_, Ok(times_ns)) => Ok(times_ns),
-        (Err(reason), Err(_)) => Err(reason),
+    match readings.iter().flatten().min_by_key(|times_ns| length(times_ns)) {
+        Some(times_ns) => Ok(times_ns.clone()),
+        None => readings[0].clone(),
     }
 }
 

@@ -40,6 +40,7 @@ fn each_dashboards_export_gives_the_same_rates() {
         (each_minute("sum(increase(orders_total[5m]))", &["180000", "450000", "0"]), ", values = 'counts'"),
         (each_minute("Count per 2 minutes", &["72000", "180000", "0"]), ""),
         ("Date,Time,Count\n2026-12-04,23:59,36000\n2026-12-05,00:00,90000\n2026-12-05,00:01,0\n".to_owned(), ""),
+        ("Time,orders/s\n00:01,0\n00:00,1500\n23:59,600\n".to_owned(), ""),
         ("Minute,orders/s\n0:0,600\n0:1,1500\n0:2,0\n".to_owned(), ", time_format = '%H:%M'"),
         (each_minute("sum(rate(orders_total[5m]))", &["600", "1.5e+03", "0"]), ""),
         ("\u{feff}sep=;\r\n\"Time\";\"orders/s\"\r\n1796378400000;600\r\n1796378460000;1500,0\r\n1796378520000;0\r\n".to_owned(), ""),

@@ -58,7 +58,8 @@ pub(super) fn read(
     }
     let named = given.or(column.values).or_else(|| titles::kind(&column.titles));
     let mut numbers = numbers(column, &cells, named == Some(SeriesValues::Counts))?;
-    if let (Some(unit), Some(given)) = (unit, given)
+    if let Some(unit) = unit
+        && let Some(given) = given
         && unit != given
     {
         return Err(format!("its unit says that it has {}; take out `values`", unit.words()));
@@ -67,7 +68,9 @@ pub(super) fn read(
         && matches!(given, None | Some(SeriesValues::Counts))
         && let Some(window) = titles::window(&column.titles)
     {
-        numbers.iter_mut().flatten().for_each(|count| *count /= window.as_secs_f64());
+        for count in numbers.iter_mut().flatten() {
+            *count /= window.as_secs_f64();
+        }
         return Ok((SeriesValues::PerSecond, numbers));
     }
     match (unit.or(given), named) {
@@ -85,7 +88,8 @@ fn not_a_number(place: &str, cell: &str) -> String {
 fn split(cell: &str) -> Option<Cell<'_>> {
     // The exponent of `1.5e+06` ends with a digit too.
     let end = cell.rfind(|last: char| last.is_ascii_digit())? + 1;
-    let (digits, mut rest) = (&cell[..end], cell[end..].trim());
+    let digits = &cell[..end];
+    let mut rest = cell[end..].trim();
     let mut magnitude = 1.0;
     for (abbreviation, factor) in MAGNITUDES {
         // `Msg/s` has no magnitude.
