@@ -56,6 +56,6 @@ fn an_overload_that_shrinks_to_a_few_messages_passes_no_limit_either() {
 
 #[test]
 fn a_shrunken_day_without_an_overload_does_not_fail() {
-    let dir = day("rate = { series = 'day.csv', scale = 0.05 }\nduration = '2s'");
-    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --gate p95<60s"))), 0);
+    let dir = day("rate = { series = 'day.csv', scale = 0.02 }\nduration = '2s'");
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --gate p95<60s --strict"))), 0);
 }

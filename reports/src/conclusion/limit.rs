@@ -38,8 +38,7 @@ pub(crate) enum LimitOutcome {
     Passed,
     /// Inconclusive because the run is too coarse for the limit. A gate lets the run pass all the same, unless it is strict.
     ///
-    /// The comparison with a baseline is too uncertain, outages may hide between two messages or commits, or an overload
-    /// may hide in a shrunken peak.
+    /// Either the comparison with a baseline is too uncertain, or outages may hide between two messages or commits.
     Tolerated,
     Inconclusive,
     Failed,
@@ -122,14 +121,13 @@ impl<'r> Judge<'r> {
         subject: &'r Subject,
         limits: &[String],
     ) -> Self {
-        let of_objective = subject.objective.as_ref().and_then(|objective| objective.worker_limit_per_s);
         Self {
             run,
             table,
             subject,
             figures: Figures::with_limits(run, subject, limits),
             held: subject.hold.as_ref().and_then(|hold| hold.trial.clone()).map(Trial::from),
-            worker_limit_per_s: subject.worker_limit_per_s.or(of_objective),
+            worker_limit_per_s: worker_limit_per_s(subject),
             counts_hold: true,
         }
     }
@@ -161,12 +159,14 @@ impl<'r> Judge<'r> {
         if let Some(backlog) = ShrunkenBacklog::in_phase(self.run, self.table, self.subject, phase) {
             return verdict.in_doubt(LimitOutcome::Inconclusive, &backlog.doubt());
         }
-        let series = self.run.planned(phase).and_then(|planned| planned.shrunken.as_ref());
-        if let Some(doubt) = series.and_then(|series| series.why_overload_may_hide()) {
-            return verdict.in_doubt(LimitOutcome::Tolerated, &doubt);
-        }
         verdict
     }
+}
+
+/// The rate that keeps all workers busy, if consumers work.
+pub(super) fn worker_limit_per_s(subject: &Subject) -> Option<f64> {
+    let of_objective = subject.objective.as_ref().and_then(|objective| objective.worker_limit_per_s);
+    subject.worker_limit_per_s.or(of_objective)
 }
 
 /// Whether a limit on all phases means this one. A closed phase has no rate to keep up with, and a time to recover exists

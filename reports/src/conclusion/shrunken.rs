@@ -3,7 +3,7 @@
 
 use queuebench_model::Subject;
 
-use super::VerdictTable;
+use super::{VerdictTable, limit::worker_limit_per_s};
 use crate::{
     run::{Run, ShrunkenSeries},
     text::{significant, span},
@@ -12,8 +12,9 @@ use crate::{
 const ADVICE: &str = "play the peak in real time, with the key busiest in place of a duration";
 /// The steps with at least this share of the highest rate are its peak.
 const PEAK_SHARE: f64 = 0.9;
-/// In a peak of so many messages, an overload by a tenth leaves a backlog that shows.
+/// In a peak of fewer messages, an overload by a tenth leaves a backlog that passes for messages on their way.
 const PEAK_MESSAGES_MIN: f64 = 200.0;
+const OVERLOAD_SHARE: f64 = 0.1;
 
 /// What a subject would have waiting in real time, in a phase that shrinks the time or that follows one.
 pub(super) struct ShrunkenBacklog<'r> {
@@ -36,12 +37,13 @@ impl<'r> ShrunkenBacklog<'r> {
 
         let mut messages = 0.0;
         if let Some(found) = table.row(subject, phase).keeping_up
-            && (found.fell_behind() || found.catch_up_s != Some(0.0))
+            && (found.fell_behind()
+                || found.catch_up_s != Some(0.0)
+                || series.may_hide_overload(found.largest_backlog))
         {
             messages = found.largest_backlog as f64 * series.real_s / series.played_s;
         }
-        let of_objective = subject.objective.as_ref().and_then(|objective| objective.worker_limit_per_s);
-        if let Some(limit_per_s) = subject.worker_limit_per_s.or(of_objective)
+        if let Some(limit_per_s) = worker_limit_per_s(subject)
             && planned[index].shrunken.is_some()
         {
             messages = f64::max(messages, series.real_backlog(limit_per_s));
@@ -79,7 +81,8 @@ impl ShrunkenSeries {
     /// The largest backlog in real time, of workers that finish so many messages a second.
     fn real_backlog(&self, limit_per_s: f64) -> f64 {
         let step_s = self.real_s / self.steps_per_s.len() as f64;
-        let (mut backlog, mut largest) = (0.0, 0.0);
+        let mut backlog = 0.0;
+        let mut largest = 0.0;
         for per_s in &self.steps_per_s {
             backlog = f64::max(0.0, backlog + (per_s - limit_per_s) * step_s);
             largest = f64::max(largest, backlog);
@@ -87,18 +90,13 @@ impl ShrunkenSeries {
         largest
     }
 
-    /// Why an overload may not show, and what to do. `None` if the peak lasts long enough.
-    pub(super) fn why_overload_may_hide(&self) -> Option<String> {
+    /// Whether so small a backlog may be all that an overload leaves in a short peak. One message is always on its way.
+    fn may_hide_overload(&self, backlog: u64) -> bool {
         let step_s = self.played_s / self.steps_per_s.len() as f64;
         let least_per_s = PEAK_SHARE * self.steps_per_s.iter().copied().fold(0.0, f64::max);
         let peaks = self.steps_per_s.split(|per_s| *per_s < least_per_s);
         let messages = peaks.map(|peak| peak.iter().sum::<f64>() * step_s).fold(0.0, f64::max);
-        if messages >= PEAK_MESSAGES_MIN {
-            return None;
-        }
-        Some(format!(
-            "the shrunken peak has only {messages:.0} messages, too few to show an overload; {ADVICE}"
-        ))
+        messages < PEAK_MESSAGES_MIN && backlog > 1 && backlog as f64 >= OVERLOAD_SHARE * messages
     }
 }
 
@@ -121,9 +119,11 @@ mod tests {
     }
 
     #[test]
-    fn a_peak_of_few_messages_may_hide_an_overload() {
+    fn in_a_peak_of_few_messages_a_small_backlog_counts() {
         let steps_per_s = [50.0, 400.0, 50.0, 400.0];
-        assert!(hourly(&steps_per_s, 1.0).why_overload_may_hide().unwrap().contains("only 100 messages"));
-        assert_eq!(hourly(&steps_per_s, 2.0).why_overload_may_hide(), None);
+        let of_100_messages = hourly(&steps_per_s, 1.0);
+        assert!(of_100_messages.may_hide_overload(10) && !of_100_messages.may_hide_overload(9));
+        assert!(!hourly(&steps_per_s, 2.0).may_hide_overload(20));
+        assert!(!hourly(&steps_per_s, 0.02).may_hide_overload(1));
     }
 }
