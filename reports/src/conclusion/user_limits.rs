@@ -32,6 +32,23 @@ pub(super) struct UserLimit {
     is_unmet: bool,
 }
 
+impl UserLimit {
+    /// Only limits on the same figure compare.
+    fn is_stricter_than(&self, other: &Self) -> bool {
+        let is_on_same =
+            self.subject == other.subject && self.phase == other.phase && self.metric == other.metric;
+        // A lower and an upper bound each meet the other, so both stay.
+        is_on_same
+            && other.operator.holds(self.value, other.value)
+            && !self.operator.holds(other.value, self.value)
+            && self.value != other.value
+    }
+
+    fn can_be_drawn(&self) -> bool {
+        self.value.is_finite() && self.value > 0.0
+    }
+}
+
 /// A line that a chart draws.
 #[derive(Clone)]
 pub(crate) struct DrawnLimit {
@@ -148,23 +165,10 @@ impl Concluded {
     pub(crate) fn drawn_limits(&self, phase: Option<&str>, metric: Metric) -> Vec<DrawnLimit> {
         let mut candidates = Vec::from_iter(self.limits.iter().filter(|limit| limit.metric == metric));
         candidates.retain(|limit| phase.is_none_or(|phase| limit.phase == phase));
-        candidates.retain(|limit| limit.value.is_finite() && limit.value > 0.0);
+        candidates.retain(|limit| limit.can_be_drawn());
 
-        let mut strictest: Vec<&UserLimit> = Vec::new();
-        for &limit in &candidates {
-            match strictest
-                .iter_mut()
-                .find(|known| known.subject == limit.subject && known.phase == limit.phase)
-            {
-                Some(known)
-                    if limit.value != known.value && known.operator.holds(limit.value, known.value) =>
-                {
-                    *known = limit
-                }
-                Some(_) => {}
-                None => strictest.push(limit),
-            }
-        }
+        let mut strictest = candidates.clone();
+        strictest.retain(|limit| !candidates.iter().any(|other| other.is_stricter_than(limit)));
         strictest.sort_by_key(|limit| !limit.is_unmet);
 
         let shows_several_phases = phase.is_none() && self.measured_phases().len() > 1;
@@ -185,6 +189,13 @@ impl Concluded {
             drawn.push(line);
         }
         drawn
+    }
+
+    pub(crate) fn strictest_limit(&self, subject: &Subject, phase: &str, metric: Metric) -> Option<f64> {
+        let drawable = self.limits_on(subject, phase, metric).filter(|limit| limit.can_be_drawn());
+        let strictest =
+            drawable.reduce(|known, next| if next.is_stricter_than(known) { next } else { known });
+        strictest.map(|limit| limit.value)
     }
 
     pub(crate) fn has_limit(&self, subject: &Subject, phase: &str, metric: Metric) -> bool {

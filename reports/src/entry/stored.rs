@@ -30,7 +30,7 @@ pub use crate::views::stored::{Filter, StoredRun, StoredSubject};
 /// Name of the cache file in a folder of runs.
 pub const CACHE_FILE: &str = ".runs.json";
 /// A cache of another version is rebuilt.
-const CACHE_VERSION: u32 = 6;
+const CACHE_VERSION: u32 = 7;
 
 /// Formats the runs for a terminal: start time, state and id, then the headline.
 pub fn to_text(runs: &[StoredRun]) -> String {

@@ -10,7 +10,7 @@ use crate::{
     conclusion::{Change, changes},
     run::durability,
     text::Scale,
-    views::stored::{StoredPoint, StoredRun, StoredSubject},
+    views::stored::{StoredLimit, StoredPoint, StoredRun, StoredSubject},
 };
 
 /// Selects the rows of a history.
@@ -73,6 +73,8 @@ pub struct Point {
     pub version: String,
     /// Median over trials and its interval.
     pub interval: Interval,
+    #[serde(skip)]
+    pub(crate) limit: Option<StoredLimit>,
 }
 
 /// One subject and phase of a stored run, with the wanted figure.
@@ -151,6 +153,7 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
             started_at: run.started_at.clone(),
             version: subject.version.clone(),
             interval,
+            limit: point.limit(&subject.name, phase, metric).cloned(),
         });
     }
     let keys: Vec<_> = rows.keys().cloned().collect();

@@ -9,13 +9,15 @@ use serde::Serialize;
 use super::{
     chart::{estimate, tick_of},
     history::{Point, Row},
+    limits,
     listings::{bars, link},
     palette::Palette,
 };
 use crate::{
-    conclusion::{Change, RUNS_FOR_CHANGE},
+    conclusion::{Change, DrawnLimit, RUNS_FOR_CHANGE},
     record::folder::REPORT_FILE,
     text::{Scale, and, bounds, capitalized, distinct, ratio, when},
+    words::marks::marked,
 };
 
 /// Runs that differ by this factor are not called unchanged, even if no change is proven.
@@ -184,12 +186,16 @@ fn shown(index: usize, row: &Row, runs_folder: &Path, palette: &Palette) -> Show
             link: RunLink::to_point(point, runs_folder),
             when: point.name.as_ref().map(|_| when(&point.started_at)),
             version: point.version.clone(),
-            figure: bar.label,
+            figure: marked(bar.label, point.limit.as_ref().is_some_and(|limit| limit.is_missed)),
             change: bar.change,
         });
     }
     runs.reverse();
+    let latest_limit = row.points.last().and_then(|point| point.limit.as_ref());
     let plot = HistoryPlot {
+        limits: Vec::from_iter(
+            latest_limit.map(|limit| limits::line(&DrawnLimit::for_all(row.metric, limit.value))),
+        ),
         ink: palette.ink(&row.subject),
         points,
         changes: row.changes.iter().map(|change| (change.at, ratio::against(change.ratio))).collect(),
@@ -214,6 +220,7 @@ mod tests {
             started_at: format!("2026-11-05T10:{number:02}:00Z"),
             version: String::new(),
             interval: Interval { median: ms * 1e3, ci95: None, trials: 1 },
+            limit: None,
         };
         let mut row = Row {
             profile: String::new(),

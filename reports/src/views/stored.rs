@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     conclusion::{
-        Concluded, Ending, Subject,
+        Concluded, Ending, Mark, Subject,
         sweep::{self, Sweep},
     },
     record::{self, Environment, FORMAT, Verdicts},
@@ -71,8 +71,39 @@ pub(crate) struct StoredPoint {
     /// By phase, the key of the p95 that the answer gives.
     #[serde(default)]
     latency_metrics: BTreeMap<String, String>,
+    #[serde(default)]
+    limits: Vec<StoredLimit>,
     /// In a sweep, its folder below the sweep's and its figures.
     pub(crate) own: Option<(String, Vec<StoredSubject>)>,
+}
+
+/// A subject's strictest limit on a metric of a phase.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredLimit {
+    subject: String,
+    phase: String,
+    /// Its key.
+    metric: String,
+    pub(crate) value: f64,
+    /// Whether the median missed it.
+    pub(crate) is_missed: bool,
+}
+
+fn limits_of(run: &Concluded) -> Vec<StoredLimit> {
+    let mut all = Vec::new();
+    for (metric, phase) in run.limited_metrics() {
+        for subject in &run.subjects {
+            let Some(value) = run.strictest_limit(subject, &phase, metric) else { continue };
+            all.push(StoredLimit {
+                subject: subject.name.clone(),
+                phase: phase.clone(),
+                metric: metric.key().into_owned(),
+                value,
+                is_missed: run.mark(subject, &phase, metric) == Mark::Missed,
+            });
+        }
+    }
+    all
 }
 
 impl StoredPoint {
@@ -88,8 +119,15 @@ impl StoredPoint {
             load: run.load_id(),
             label: values.into_iter().chain(faults).collect::<Vec<_>>().join(", "),
             durability: run.subjects.iter().map(|it| (it.name.clone(), it.durability)).collect(),
+            limits: limits_of(run),
             own: None,
         }
+    }
+
+    pub(crate) fn limit(&self, subject: &str, phase: &str, metric: Metric) -> Option<&StoredLimit> {
+        self.limits
+            .iter()
+            .find(|limit| limit.subject == subject && limit.phase == phase && limit.metric == metric.key())
     }
 
     /// The p95 that the answer gives for a phase. A run that a caller has deserialized from a record has only its `summary`.

@@ -548,5 +548,7 @@ pub struct HistoryPlot {
     pub points: Vec<([String; 2], Estimate)>,
     /// The index of the first point after each lasting change, and the change in words.
     pub changes: Vec<(usize, String)>,
+    /// Those of the latest run.
+    pub limits: Vec<Limit>,
     pub tick: Tick,
 }

@@ -129,3 +129,19 @@ fn the_tables_by_phase_compare_a_system_whose_name_has_another_version() {
     });
     assert!(between(&comparison(&before, &after), "id=\"ratios\"", "</details>").contains("nats@2.11"));
 }
+
+#[test]
+fn a_history_draws_the_latest_limit_and_marks_the_run_that_missed_its_own() {
+    use crate::views::{history, stored::StoredRun};
+    let runs = ["nats.steady-10k.p95 < 1us", "nats.steady-10k.p95 < 500ms"].map(|gate| {
+        let (mut run, _) = sample::run();
+        add_gate(&mut run, gate, None);
+        StoredRun::from_run(&crate::conclusion::Concluded::of_record(&run), None)
+    });
+    let mut query = history::HistoryQuery::of_answer();
+    query.subject = Some("nats".to_owned());
+    query.phase = Some("steady-10k".to_owned());
+    let page = crate::render::html_history(&history::history(&runs, &query), "runs".as_ref()).unwrap();
+    assert_eq!(labels(&page, "history-0"), ["limit 500 ms"]);
+    assert_eq!(page.matches("<td class=\"bad\">✗").count(), 1);
+}

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     axis::Axis,
-    chart::{HistoryPlot, Ink},
+    chart::{HistoryPlot, Ink, Limit},
 };
 
 const SIZE: Size = Size { width: 560, height: 200 };
@@ -20,10 +20,12 @@ const NAME_WIDTH: f64 = 150.0;
 const NAMES_MAX: usize = 3;
 
 pub(super) fn draw(caption: &Caption<'_>, plot: &HistoryPlot) -> String {
-    let HistoryPlot { ink, points, changes, tick } = plot;
+    let HistoryPlot { ink, points, changes, limits, tick } = plot;
     // Runs stand at equal distances, since those of one day would lie on one another.
     let x = Axis::linear(-0.5, points.len() as f64 - 0.5);
-    let y = Axis::for_values(points.iter().flat_map(|(_, interval)| interval.values()));
+    let y = Axis::for_values(
+        points.iter().flat_map(|(_, interval)| interval.values()).chain(Limit::values(limits)),
+    );
     chart(caption, SIZE, MARGIN, (x, y), |sheet| {
         sheet.y_axis(&sheet.y.ticks(5), *tick);
         let last = points.len().saturating_sub(1);
@@ -54,5 +56,6 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &HistoryPlot) -> String {
             sheet.dot((at as f64, interval.median), 3.0, *ink);
             sheet.hint((x, sheet.y_of(interval.median)), hint);
         }
+        sheet.limits(limits);
     })
 }
