@@ -19,7 +19,8 @@ use queuebench_harness::subject::null::Null;
 use queuebench_harness::trial::{self, TrialConfig};
 use queuebench_harness::units::Rate;
 
-const ENVELOPE: Envelope = Envelope { trial_id: 1, sequence: 2, due: 3, key: 4, producer: 0, phase: 0 };
+const ENVELOPE: Envelope =
+    Envelope { trial_id: 1, sequence: 2, due: 3, key: 4, producer: 0, phase: 0, payload_bytes: 48 };
 
 fn envelope(c: &mut Criterion) {
     let mut group = c.benchmark_group("envelope");

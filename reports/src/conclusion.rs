@@ -36,6 +36,7 @@ mod replay;
 mod run_comparison;
 mod service;
 mod shrunken;
+mod sizes;
 mod statistics;
 mod subject;
 mod summarize;
@@ -67,6 +68,7 @@ pub(crate) use ranking::{
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
 pub(crate) use service::{Movement, Service};
+pub(crate) use sizes::OfSize;
 pub(crate) use statistics::{
     FailoverFigure, Gain as ScalingGain, Limit as ScalingLimit, Point as ScalingPoint, RUNS_FOR_CHANGE, Rule,
     Scaling, Trends, changes,

@@ -29,7 +29,7 @@ mod warning_code;
 pub(crate) use capacity::{highest_held, is_unfinished};
 pub(crate) use counted::Counted;
 pub(crate) use kind::{Proof, SubjectKind};
-pub(crate) use profile::{PlannedPhase, ShrunkenSeries, WorkTime};
+pub(crate) use profile::{PlannedPhase, ShrunkenSeries, WorkTime, mean_of_mixed_sizes, mixed_sizes};
 pub(crate) use promise::{AckPromise, durability, provisioner};
 pub(crate) use tuning::Tuning;
 

@@ -18,6 +18,7 @@ pub(crate) mod objective;
 pub(crate) mod outages;
 pub(crate) mod run_comparison;
 mod scaling;
+pub(crate) mod sizes;
 pub(crate) mod so_far;
 pub(crate) mod summary;
 pub(crate) mod summary_table;

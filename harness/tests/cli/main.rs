@@ -36,6 +36,7 @@ mod server_settings;
 mod servers;
 mod services;
 mod shards;
+mod sizes;
 mod ssh;
 mod stores;
 mod sweeps;

@@ -145,6 +145,23 @@ fn seconds(text: &str) -> Option<f64> {
     Some(duration::parse(text).ok()?.as_secs_f64())
 }
 
+/// The bytes and the share of each size of a `payload` as it is written, from the smallest. Empty unless it has `sizes`.
+pub(crate) fn mixed_sizes(payload: &Value) -> Vec<(f64, f64)> {
+    let read = |(size, share): (&String, &Value)| {
+        let (number, unit) = size.split_at(size.find(char::is_alphabetic)?);
+        let percent: f64 = share.as_str()?.strip_suffix('%')?.parse().ok()?;
+        (percent > 0.0).then_some((number.parse::<f64>().ok()? * spelling::bytes(unit)?, percent / 100.0))
+    };
+    let mut sizes = Vec::from_iter(payload["sizes"].as_object().into_iter().flatten().filter_map(read));
+    sizes.sort_by(|a, b| a.0.total_cmp(&b.0));
+    sizes
+}
+
+/// The mean bytes of a message of such a `payload`. `None` unless it has `sizes`.
+pub(crate) fn mean_of_mixed_sizes(payload: &Value) -> Option<f64> {
+    mixed_sizes(payload).into_iter().map(|(bytes, share)| bytes * share).reduce(|sum, part| sum + part)
+}
+
 /// `None` for a value that is left out, or cannot be read.
 fn read<T: DeserializeOwned>(key: &str, value: &Value, unreadable: &mut Vec<String>) -> Option<T> {
     Option::deserialize(value).unwrap_or_else(|error| {

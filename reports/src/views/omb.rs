@@ -105,9 +105,13 @@ fn payload_of<'a>(profile: &'a Value, phase: &str) -> &'a Value {
     own.find(|payload| !payload.is_null()).unwrap_or(&profile["workload"]["payload"])
 }
 
-/// The payload size in a profile: a string like `"256B"`, a `size` key, or the size of the payload file. 0 if the sizes
-/// come from a trace or the file is missing.
+/// The payload size in a profile: a string like `"256B"`, a `size` key, the mean of `sizes`, or the size of the payload
+/// file. 0 if the sizes come from a trace or the file is missing.
+#[expect(clippy::cast_possible_truncation, reason = "a number of bytes")]
 fn message_bytes(payload: &Value) -> u64 {
+    if let Some(mean) = crate::run::mean_of_mixed_sizes(payload) {
+        return mean.round() as u64;
+    }
     if let (Some("file"), None, Some(path)) =
         (payload["kind"].as_str(), payload["size"].as_str(), payload["path"].as_str())
     {
@@ -132,6 +136,7 @@ mod tests {
         assert_eq!(message_bytes(&json!("256B")), 256);
         assert_eq!(message_bytes(&json!({ "kind": "json", "size": "4KiB" })), 4_096);
         assert_eq!(message_bytes(&json!({ "kind": "trace" })), 0);
+        assert_eq!(message_bytes(&json!({ "sizes": { "1KiB": "75%", "2000B": "25%" } })), 1_268);
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), [7; 512]).unwrap();
         assert_eq!(message_bytes(&json!({ "kind": "file", "path": file.path() })), 512);

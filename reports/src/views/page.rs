@@ -21,9 +21,9 @@ use crate::{
     words::{
         answer::{describe_fault, none_lost, typical_results},
         columns::work_words,
-        load::{message_size, only_operation},
+        load::{message_size, only_operation, range_of_sizes},
         run_comparison::{Comparison, LETTERS},
-        summary,
+        sizes, summary,
     },
 };
 
@@ -62,6 +62,7 @@ pub(crate) struct Page {
     backlog: Option<CaptionedTable>,
     consumers: Vec<CaptionedTable>,
     parts: Option<CaptionedTable>,
+    sizes: Vec<CaptionedTable>,
     faults: Option<CaptionedTable>,
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
@@ -150,6 +151,7 @@ impl Page {
             backlog: tables::backlog(run),
             consumers: tables::consumers(run),
             parts: tables::parts(run),
+            sizes: sizes::for_page(run),
             settings: tables::settings(run, &palette),
             environment: tables::environment(run),
             harness_overhead: tables::harness_overhead(run),
@@ -187,7 +189,7 @@ pub(super) fn load(run: &Concluded) -> String {
         Value::Number(number) => Some(number.to_string()),
         Value::Object(table) => {
             let parts = ["size", "count", "kind"].iter().filter_map(|key| table.get(*key));
-            let parts: Vec<String> = parts.map(unquoted).collect();
+            let parts: Vec<String> = range_of_sizes(value).into_iter().chain(parts.map(unquoted)).collect();
             Some(parts.join(" ")).filter(|text| !text.is_empty())
         }
         _ => None,
@@ -275,7 +277,7 @@ fn workload(run: &Concluded) -> Vec<String> {
     if run.kind.acts_on_messages {
         facts.extend(users_messages(run));
     } else if run.counted == Counted::Messages {
-        facts.extend(message_size(run, None).map(|(number, unit)| format!("{number} {unit} messages")));
+        facts.extend(message_size(run).map(|size| format!("{size} messages")));
         facts.extend(Some(clients(run).join(", ")).filter(|text| !text.is_empty()));
     }
     facts

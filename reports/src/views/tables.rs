@@ -17,7 +17,7 @@ use crate::{
         },
         hold,
         key_settings::{decisive_settings, key_settings},
-        load::{brief_load, column_scale, failed_note, is_leading, megabytes_per_s, range_cell, rate_unit},
+        load::{brief_load, column_scale, failed_note, is_leading, megabytes_served, range_cell, rate_unit},
         marks::other_miss,
         summary_table::{State, delivery},
         title::{description, origin},
@@ -186,7 +186,7 @@ fn unmarked_cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                     .or(interval.map(|interval| column_scale(run, phase, *metric).figure(&interval))),
                 href: link(Origin::Phase(phase.clone())),
                 other_miss: other_miss(run, subject, phase, *metric),
-                aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
+                aside: rate.and_then(|rate| megabytes_served(run, subject, phase, rate.median)),
                 flag: behind_note(run, subject, phase, *metric)
                     .filter(|_| subject.row(phase).unsent_share.is_none())
                     .map(|note| format!("△ {note}"))

@@ -1,10 +1,12 @@
 //! Names a run's load, and chooses the units and columns that all tables share.
 
 use queuebench_model::{Interval, Metric, spelling};
+use serde_json::Value;
 
+use super::sizes::size_words;
 use crate::{
     conclusion::{Concluded, Subject},
-    run::Counted,
+    run::{Counted, mean_of_mixed_sizes, mixed_sizes},
     text::{Scale, significant},
 };
 
@@ -72,23 +74,66 @@ pub(crate) fn brief_load(run: &Concluded, phase: &str) -> String {
     run.load_of(phase).replace(" messages/s", "/s")
 }
 
-/// The size of every message of a phase, or of all phases, as a number and its unit. `None` if the profile states none.
-pub(crate) fn message_size<'r>(run: &'r Concluded, phase: Option<&str>) -> Option<(f64, &'r str)> {
+/// The payload of a phase, or of all phases, as the profile writes it. `None` if the phases may differ.
+fn payload<'r>(run: &'r Concluded, phase: Option<&str>) -> Option<&'r Value> {
     let mut own = run.profile.phases.iter().filter(|planned| phase.is_none_or(|name| planned.name == name));
-    let payload = match own.find_map(|planned| planned.as_written.get("payload")) {
-        Some(_) if phase.is_none() => return None,
-        Some(payload) => payload,
-        None => &run.profile.as_written["workload"]["payload"],
-    };
+    match own.find_map(|planned| planned.as_written.get("payload")) {
+        Some(_) if phase.is_none() => None,
+        Some(payload) => Some(payload),
+        None => Some(&run.profile.as_written["workload"]["payload"]),
+    }
+}
+
+/// The size of every message of a payload, as a number and its unit. `None` if it states none.
+fn single_size(payload: &Value) -> Option<(f64, &str)> {
     let size = payload.get("size").unwrap_or(payload).as_str()?;
     let (number, unit) = size.split_at(size.find(char::is_alphabetic)?);
     Some((number.parse().ok()?, unit))
 }
 
+/// Like `1 KiB to 200 KiB`. `None` unless the payload has `sizes`.
+#[expect(clippy::cast_possible_truncation, reason = "a number of bytes")]
+pub(crate) fn range_of_sizes(payload: &Value) -> Option<String> {
+    match &mixed_sizes(payload)[..] {
+        [] => None,
+        [(only, _)] => Some(size_words(*only as u64)),
+        [(smallest, _), .., (largest, _)] => {
+            Some(format!("{} to {}", size_words(*smallest as u64), size_words(*largest as u64)))
+        }
+    }
+}
+
+/// The size of the messages of all phases, like `256 B`. `None` if the profile states none, or the phases may differ.
+pub(crate) fn message_size(run: &Concluded) -> Option<String> {
+    let payload = payload(run, None)?;
+    single_size(payload).map(|(number, unit)| format!("{number} {unit}")).or_else(|| range_of_sizes(payload))
+}
+
 /// A rate of messages as one of bytes, like `12.8 MB/s`.
 pub(crate) fn megabytes_per_s(run: &Concluded, phase: Option<&str>, per_s: f64) -> Option<String> {
-    let (number, unit) = message_size(run, phase).filter(|_| run.counted == Counted::Messages)?;
-    Some(format!("{} MB/s", significant(per_s * number * spelling::bytes(unit)? / 1e6, 3)))
+    let payload = payload(run, phase).filter(|_| run.counted == Counted::Messages)?;
+    let bytes = match single_size(payload) {
+        Some((number, unit)) => number * spelling::bytes(unit)?,
+        None => mean_of_mixed_sizes(payload)?,
+    };
+    Some(in_megabytes(per_s * bytes))
+}
+
+/// The same for a subject's own rate. With mixed sizes, it counts the messages that were drawn and served.
+pub(crate) fn megabytes_served(
+    run: &Concluded,
+    subject: &Subject,
+    phase: &str,
+    per_s: f64,
+) -> Option<String> {
+    match run.mean_bytes_served(subject, phase) {
+        Some(bytes) => Some(in_megabytes(per_s * bytes)),
+        None => megabytes_per_s(run, Some(phase), per_s),
+    }
+}
+
+fn in_megabytes(bytes_per_s: f64) -> String {
+    format!("{} MB/s", significant(bytes_per_s / 1e6, 3))
 }
 
 /// The unit of the run's rates: `messages/s`, `put operations/s`, or `operations/s` if there are several kinds.

@@ -40,6 +40,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
             run.profile.name, run.environment.cores, run.seed, run.started_at
         )),
         tables: super::fault_cost::lead(run, summary_table::for_run(run)),
+        by_size: super::sizes::for_summary(run),
         burst_note: hold::burst_note(run),
         subjects: run
             .groups()

@@ -61,6 +61,8 @@ pub struct Envelope {
     pub producer: u16,
     /// The phase of the profile in which it was sent.
     pub phase: u16,
+    /// The size of its message, as a profile counts it: with the envelope only if that is in the body.
+    pub payload_bytes: u32,
 }
 
 /// What a received payload turned out to be.
@@ -140,13 +142,13 @@ impl Envelope {
                 .is_some_and(|id| id == trial_id.to_le_bytes());
             return if is_ours { Received::Corrupted } else { Received::Stray };
         };
-        Self::check(head, xxh3_64(&payload[offset::TRIAL_ID..]), payload.len(), trial_id)
+        Self::check(head, xxh3_64(&payload[offset::TRIAL_ID..]), payload.len(), Stamp::Body, trial_id)
     }
 
     /// Checks the encoded envelope `head`, and decodes it if the message is intact and of this trial. `checksum` and
     /// `length` are computed from the message as it arrived, and `length` includes the envelope.
     #[inline]
-    fn check(head: &[u8], checksum: u64, length: usize, trial_id: u64) -> Received {
+    fn check(head: &[u8], checksum: u64, length: usize, stamp: Stamp, trial_id: u64) -> Received {
         let has_magic = u32_at(head, offset::MAGIC) == MAGIC;
         let is_intact = u64_at(head, offset::CHECKSUM) == checksum
             && usize::try_from(u32_at(head, offset::LENGTH)) == Ok(length)
@@ -166,6 +168,7 @@ impl Envelope {
             key: u32_at(head, offset::KEY),
             producer: u16_at(head, offset::PRODUCER),
             phase: u16_at(head, offset::PHASE),
+            payload_bytes: stamp.payload_bytes(length - LEN),
         })
     }
 }
@@ -249,7 +252,15 @@ mod tests {
     use super::*;
 
     fn envelope() -> Envelope {
-        Envelope { trial_id: 7, sequence: 42, due: 1_234_567, key: 3, producer: 1, phase: 2 }
+        Envelope {
+            trial_id: 7,
+            sequence: 42,
+            due: 1_234_567,
+            key: 3,
+            producer: 1,
+            phase: 2,
+            payload_bytes: 52,
+        }
     }
 
     fn sealed(body: &[u8]) -> Vec<u8> {
@@ -261,7 +272,10 @@ mod tests {
     #[test]
     fn a_sealed_envelope_opens() {
         assert_eq!(Envelope::open(&sealed(b"body"), 7), Received::Intact(envelope()));
-        assert_eq!(Envelope::open(&sealed(b""), 7), Received::Intact(envelope()));
+        assert_eq!(
+            Envelope::open(&sealed(b""), 7),
+            Received::Intact(Envelope { payload_bytes: 48, ..envelope() })
+        );
     }
 
     #[test]

@@ -26,6 +26,7 @@ mod parts;
 mod producer;
 mod receipts;
 mod seq_set;
+mod sizes;
 mod times;
 mod trail;
 
@@ -35,6 +36,7 @@ use log_view::LogView;
 pub use producer::ProducerLedger;
 use receipts::Receipts;
 pub(crate) use seq_set::SeqSet;
+pub(crate) use sizes::PlannedSizes;
 pub(crate) use trail::{Sends, Unusual};
 
 /// The producers' and consumers' ledgers of a trial, or of one shard of it.

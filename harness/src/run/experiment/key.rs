@@ -241,11 +241,18 @@ fn put(table: &mut Table, path: &[String], value: &Value) -> Result<(), String> 
     if !below.is_empty() {
         let inner =
             entry.as_table_mut().ok_or_else(|| format!("`{name}` is a single value and has no keys"))?;
+        // A payload has only one of these two.
+        match below {
+            [key] if name == "payload" && key == "size" => drop(inner.remove("sizes")),
+            [key] if name == "payload" && key == "sizes" => drop(inner.remove("size")),
+            _ => {}
+        }
         return put(inner, below, value);
     }
     match entry {
-        // A plain size for a payload that is a table changes only its `size`, and keeps its `kind`.
+        // A plain size for a payload that is a table replaces its `size` or `sizes`, and keeps its `kind`.
         Value::Table(payload) if name == "payload" && payload.contains_key("kind") && !value.is_table() => {
+            payload.remove("sizes");
             payload.insert("size".to_owned(), value.clone());
         }
         _ => *entry = value.clone(),

@@ -102,7 +102,8 @@ pub(super) fn refuse_other_setter(
         };
     }
     // `--payload` sets only the size, so the payload's other keys do not conflict with it.
-    if matches!(&key.path[..], [_, table, inner, ..] if table == "payload" && inner != "size") {
+    if matches!(&key.path[..], [_, table, inner, ..] if table == "payload" && inner != "size" && inner != "sizes")
+    {
         return Ok(());
     }
     for given in KEY_FLAGS.iter().filter_map(|flag| load.get(flag.key)) {

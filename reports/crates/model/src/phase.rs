@@ -15,6 +15,7 @@ mod own_waits;
 mod pacing;
 mod ranks;
 mod silence;
+mod sizes;
 mod timeline;
 mod watched;
 
@@ -27,6 +28,7 @@ pub use own_waits::{OwnWait, OwnWaits, WaitCause};
 pub use pacing::PacingFacts;
 pub use ranks::{Latencies, Ranks};
 pub use silence::Silence;
+pub use sizes::SizeFigures;
 pub use timeline::{Slice, Timeline, Track, Waits};
 pub use watched::Watched;
 
@@ -64,6 +66,8 @@ pub struct Phase {
     pub timeline: Option<Timeline>,
     /// Empty with one topic and one group, and in a record before 0.1.9.
     pub breakdowns: Vec<Breakdown>,
+    /// From the smallest. Empty unless the payload has `sizes`.
+    pub sizes: Vec<SizeFigures>,
     /// Present if the end-to-end latencies come from watching a service's group.
     pub watched: Option<Watched>,
     /// The sends that had to wait for room among the messages in flight.

@@ -20,6 +20,8 @@ pub struct Summary {
     pub meta: Option<String>,
     /// Each with its heading. A run has one, without a heading.
     pub tables: Vec<(Option<String>, SummaryTable)>,
+    /// With its heading. `None` unless the messages have mixed sizes.
+    pub by_size: Option<(String, SummaryTable)>,
     pub burst_note: Option<String>,
     /// Each subject's name, with what it is, what its client does and what its acknowledgements mean.
     pub subjects: Vec<(String, String)>,

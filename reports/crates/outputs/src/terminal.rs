@@ -42,6 +42,11 @@ pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>,
     for (subject, reason) in &summary.skipped {
         push_wrapped(&mut out, width, "  ", &format!("– {subject} was skipped: {reason}"));
     }
+    if let Some((heading, table)) = &summary.by_size {
+        out.push('\n');
+        push_wrapped(&mut out, width, "  ", heading);
+        push_table(&mut out, table, width);
+    }
     out.push('\n');
     if summary.is_partial {
         out.push_str(INCOMPLETE);

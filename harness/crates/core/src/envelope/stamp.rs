@@ -43,6 +43,13 @@ impl Stamp {
         *self == Self::Body
     }
 
+    /// Returns the size of a message whose body has `body_bytes`.
+    #[inline]
+    pub(crate) fn payload_bytes(self, body_bytes: usize) -> u32 {
+        let bytes = if self.is_in_body() { LEN + body_bytes } else { body_bytes };
+        u32::try_from(bytes).unwrap_or(u32::MAX)
+    }
+
     /// Looks for the envelope of a received message, in its body or in its header as `self` says. It is not checked
     /// yet.
     #[inline]
@@ -123,7 +130,7 @@ impl Stamped<'_> {
         match self {
             Self::InBody(payload) => Envelope::open(payload, trial_id),
             Self::InHeader(head, body) => {
-                Envelope::check(head, checksum(head, body), LEN + body.len(), trial_id)
+                Envelope::check(head, checksum(head, body), LEN + body.len(), Stamp::Header, trial_id)
             }
             Self::Unreadable => Received::Corrupted,
             Self::Without => Received::Stray,
@@ -159,7 +166,15 @@ mod tests {
 
     #[test]
     fn a_stamp_in_a_header_protects_itself_and_the_body() {
-        let envelope = Envelope { trial_id: 7, sequence: 42, due: 1_234_567, key: 3, producer: 1, phase: 2 };
+        let envelope = Envelope {
+            trial_id: 7,
+            sequence: 42,
+            due: 1_234_567,
+            key: 3,
+            producer: 1,
+            phase: 2,
+            payload_bytes: 2,
+        };
         let message =
             Message { headers: envelope.seal_in_header(b"{}", BytesMut::new()), ..Message::new("{}") };
         let open = |message: &Message| Stamp::Header.find(message).open(7);

@@ -14,7 +14,9 @@ use super::SeqSet;
 use super::key_order::KeyOrder;
 use super::latencies::{Latencies, Slicer};
 use super::log_view::LogView;
+use super::sizes::{PlannedSizes, SizeLatencies};
 use super::trail::ConsumerTrail;
+use crate::clock::Nanos;
 use crate::envelope::Envelope;
 
 /// Receipts of one consumer.
@@ -55,7 +57,10 @@ pub struct ConsumerLedger {
     keyless: Option<usize>,
     /// Its end-to-end latencies.
     #[serde(default, skip_serializing_if = "Latencies::is_empty")]
-    pub(crate) latencies: Latencies,
+    pub(super) latencies: Latencies,
+    /// The same by size.
+    #[serde(default, skip_serializing_if = "SizeLatencies::is_empty")]
+    pub(super) sizes: SizeLatencies,
 }
 
 static NOTHING: SeqSet = SeqSet::new();
@@ -134,6 +139,7 @@ impl ConsumerLedger {
             senders,
             keys: keys.max(1),
             latencies: Latencies::default(),
+            sizes: SizeLatencies::default(),
             corrupted: 0,
             stray: 0,
             of_same_plan: 0,
@@ -155,6 +161,19 @@ impl ConsumerLedger {
     /// keeps none.
     pub(crate) fn with_slicer(self, slicer: Option<Slicer>) -> Self {
         Self { latencies: Latencies::new(slicer), ..self }
+    }
+
+    /// Makes the ledger keep the latencies of each of these sizes.
+    pub(crate) fn with_sizes(self, sizes: Option<PlannedSizes>) -> Self {
+        Self { sizes: SizeLatencies::new(sizes), ..self }
+    }
+
+    /// Records the end-to-end latency of a message, from `due` on this machine's clock to `now`, for the figures of its
+    /// topic, its group and its size.
+    #[inline]
+    pub(crate) fn note_latency(&mut self, message: &Envelope, due: Nanos, now: Nanos) {
+        self.latencies.note(message.phase, due, now);
+        self.sizes.note(message.phase, message.payload_bytes, due, now);
     }
 
     /// Sets the name by which the evidence on single messages refers to this consumer.
@@ -289,6 +308,7 @@ impl ConsumerLedger {
     pub(super) fn take_receipts(&mut self, other: &mut Self) {
         self.planned = self.planned.max(std::mem::take(&mut other.planned));
         self.latencies.absorb(&std::mem::take(&mut other.latencies));
+        self.sizes.absorb(&std::mem::take(&mut other.sizes));
         for (producer, theirs) in std::mem::take(&mut other.producers) {
             let ours = self.entry_for(producer);
             ours.repeated.absorb(&theirs.repeated);

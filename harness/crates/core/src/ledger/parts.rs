@@ -10,6 +10,7 @@ use statrs::distribution::{Binomial, DiscreteCDF as _};
 
 use super::Ledger;
 use super::latencies::{Latencies, PhaseLatencies};
+use super::sizes::SizeLatencies;
 
 /// The record lists so many parts of one kind: all groups, and the slowest topics.
 const LISTED_MAX: usize = 64;
@@ -52,8 +53,9 @@ struct PartId {
 }
 
 impl Ledger {
-    /// Gives each measured phase the figures of its groups and topics.
+    /// Gives each measured phase the figures of its groups, topics and sizes.
     pub fn add_parts(&self, trial: &mut Trial) {
+        self.add_sizes(trial);
         for (index, phase) in trial.phases.iter_mut().enumerate() {
             let delivered = self.consumers.iter().map(|consumer| {
                 (PartId { topic: Some(consumer.topic()), group: Some(consumer.group()) }, &consumer.latencies)
@@ -77,9 +79,11 @@ impl Ledger {
     pub(crate) fn forget_latencies(&mut self) {
         for producer in self.producers.values_mut() {
             producer.latencies = Latencies::default();
+            producer.sizes = SizeLatencies::default();
         }
         for consumer in &mut self.consumers {
             consumer.latencies = Latencies::default();
+            consumer.sizes = SizeLatencies::default();
         }
     }
 }

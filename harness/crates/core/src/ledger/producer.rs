@@ -5,8 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::SeqSet;
 use super::latencies::{Latencies, Slicer};
+use super::sizes::{PlannedSizes, SizeLatencies};
 use super::times::Times;
 use super::trail::ProducerTrail;
+use crate::clock::Nanos;
 
 /// Acknowledged, rejected and unknown sequences of one producer.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -22,7 +24,10 @@ pub struct ProducerLedger {
     pub(super) topic: u16,
     /// Its response times.
     #[serde(default, skip_serializing_if = "Latencies::is_empty")]
-    pub(crate) latencies: Latencies,
+    pub(super) latencies: Latencies,
+    /// The same by size.
+    #[serde(default, skip_serializing_if = "SizeLatencies::is_empty")]
+    pub(super) sizes: SizeLatencies,
 }
 
 impl ProducerLedger {
@@ -33,6 +38,24 @@ impl ProducerLedger {
         let trail =
             ProducerTrail { acknowledgements: Times::for_one_of(producers), ..ProducerTrail::default() };
         Self { trail, topic, latencies: Latencies::new(slicer), ..Self::default() }
+    }
+
+    /// Makes the ledger keep the response times of each of these sizes.
+    pub(crate) fn with_sizes(self, sizes: Option<PlannedSizes>) -> Self {
+        Self { sizes: SizeLatencies::new(sizes), ..self }
+    }
+
+    /// Records the response time of a message, from `due` to `now`, for the figures of its topic and its size.
+    #[inline]
+    pub(crate) fn note_response(&mut self, phase: u16, payload_bytes: u32, due: Nanos, now: Nanos) {
+        self.latencies.note(phase, due, now);
+        self.sizes.note(phase, payload_bytes, due, now);
+    }
+
+    /// Counts a message that was rejected or got no response, for the figures of its topic and its size.
+    pub(crate) fn note_failure(&mut self, phase: u16, payload_bytes: u32) {
+        self.latencies.note_failure(phase);
+        self.sizes.note_failure(phase, payload_bytes);
     }
 
     /// Counts an attempt, and returns its sequence number.

@@ -12,7 +12,7 @@ use rand_pcg::Pcg64Mcg;
 
 use super::{Shard, mix};
 use crate::envelope;
-use crate::profile::{Payload, ProfileError, Recording, fitted};
+use crate::profile::{Mix, Payload, ProfileError, Recording, fitted};
 use crate::units::Size;
 
 /// The least size of the messages in the pool of a random or JSON payload. A body comes again only after this much
@@ -32,8 +32,18 @@ pub struct Bodies {
 enum Form {
     /// The slots take these bodies in turn.
     Pool(Arc<[Bytes]>),
+    /// Each slot draws one of the pools by `seed`, and takes its body from that.
+    Mixed { pools: Arc<[SizePool]>, seed: u64 },
     /// A trace's bodies, cut or repeated to the profile's `size` if it sets one.
     Recorded { trace: Arc<Recording>, size: Option<Size> },
+}
+
+/// The bodies of one size of a mix.
+#[derive(Debug)]
+struct SizePool {
+    /// A draw goes to the first pool whose bound it does not exceed.
+    highest_draw: u64,
+    bodies: Vec<Bytes>,
 }
 
 impl Bodies {
@@ -42,25 +52,16 @@ impl Bodies {
     /// # Errors
     /// When a payload file cannot be read.
     pub fn new(payload: &Payload, trace: Option<&Arc<Recording>>, seed: u64) -> Result<Self, ProfileError> {
-        let pool: Vec<Bytes> = match payload {
-            Payload::Fixed { size } => {
-                let mut body = vec![0; body_len(*size)];
-                fill_randomly(&mut body, 1.0, seed);
-                vec![body.into()]
-            }
-            Payload::Random { size, random_ratio } => build_pool(body_len(*size), |body, index| {
-                fill_randomly(body, *random_ratio, mix(seed, index))
-            }),
-            Payload::Json { size } => {
-                build_pool(body_len(*size), |body, index| fill_with_json(body, mix(seed, index)))
-            }
-            Payload::File { .. } => vec![payload.read_file()?.expect("this payload has a file")],
+        let form = match payload {
             Payload::Trace { size, .. } => {
                 let trace = Arc::clone(trace.expect("validated: the payload's trace is there"));
-                return Ok(Self { form: Form::Recorded { trace, size: *size }, shard: Shard::WHOLE });
+                Form::Recorded { trace, size: *size }
             }
+            // The pools are seeded by `mix(seed, number)`, which the draws must not repeat.
+            Payload::Mixed(sizes) => Form::Mixed { pools: size_pools(sizes, seed)?.into(), seed: !seed },
+            _ => Form::Pool(pool_of(payload, seed)?.into()),
         };
-        Ok(Self { form: Form::Pool(pool.into()), shard: Shard::WHOLE })
+        Ok(Self { form, shard: Shard::WHOLE })
     }
 
     /// Returns the same bodies, to be looked up by the slot numbers of `shard`. The bytes are shared, not copied.
@@ -73,8 +74,16 @@ impl Bodies {
     /// are.
     #[must_use]
     pub fn to_text(&self) -> Self {
-        let Form::Pool(pool) = &self.form else { return self.clone() };
-        Self { form: Form::Pool(pool.iter().map(|body| as_letters(body)).collect()), shard: self.shard }
+        let in_letters = |pool: &[Bytes]| Vec::from_iter(pool.iter().map(|body| as_letters(body)));
+        let form = match &self.form {
+            Form::Pool(pool) => Form::Pool(in_letters(pool).into()),
+            Form::Mixed { pools, seed } => {
+                let pools = pools.iter().map(|pool| SizePool { bodies: in_letters(&pool.bodies), ..*pool });
+                Form::Mixed { pools: pools.collect(), seed: *seed }
+            }
+            Form::Recorded { .. } => self.form.clone(),
+        };
+        Self { form, shard: self.shard }
     }
 
     /// Returns the body of the shard's slot `n`. The pool or trace repeats when the slots outnumber its bodies.
@@ -83,17 +92,61 @@ impl Bodies {
         let slot = self.shard.slot_in_whole_plan(n);
         match &self.form {
             Form::Pool(pool) => Cow::Borrowed(take_in_turn(pool, slot)),
+            Form::Mixed { pools, seed } => Cow::Borrowed(draw(pools, *seed, slot)),
             Form::Recorded { trace, size } => fitted(trace.body(trace.place_of(slot)), *size),
         }
     }
 
     /// Like [`body`](Self::body), as bytes that can be shared. `None` for a trace, whose bodies are not kept that way.
     pub fn shared_body(&self, n: u64) -> Option<&Bytes> {
+        let slot = self.shard.slot_in_whole_plan(n);
         match &self.form {
-            Form::Pool(pool) => Some(take_in_turn(pool, self.shard.slot_in_whole_plan(n))),
+            Form::Pool(pool) => Some(take_in_turn(pool, slot)),
+            Form::Mixed { pools, seed } => Some(draw(pools, *seed, slot)),
             Form::Recorded { .. } => None,
         }
     }
+}
+
+/// Builds the bodies of a payload that has one size.
+fn pool_of(payload: &Payload, seed: u64) -> Result<Vec<Bytes>, ProfileError> {
+    Ok(match payload {
+        Payload::Fixed { size } => {
+            let mut body = vec![0; body_len(*size)];
+            fill_randomly(&mut body, 1.0, seed);
+            vec![body.into()]
+        }
+        Payload::Random { size, random_ratio } => {
+            build_pool(body_len(*size), |body, index| fill_randomly(body, *random_ratio, mix(seed, index)))
+        }
+        Payload::Json { size } => {
+            build_pool(body_len(*size), |body, index| fill_with_json(body, mix(seed, index)))
+        }
+        Payload::File { .. } => vec![payload.read_file()?.expect("this payload has a file")],
+        Payload::Trace { .. } | Payload::Mixed(_) => unreachable!("its messages have several sizes"),
+    })
+}
+
+/// Builds a pool for each size of a mix, and divides the draws among them by their shares.
+fn size_pools(sizes: &Mix, seed: u64) -> Result<Vec<SizePool>, ProfileError> {
+    let mut pools = Vec::new();
+    let mut share_so_far = 0.0;
+    for ((payload, share), number) in sizes.parts().zip(0..) {
+        share_so_far += share;
+        #[expect(clippy::cast_possible_truncation, reason = "a share of all draws")]
+        let highest_draw = (share_so_far * u64::MAX as f64) as u64;
+        // With one seed, a large body would begin with a small one, and a compressor would find that.
+        pools.push(SizePool { highest_draw, bodies: pool_of(&payload, mix(seed, number))? });
+    }
+    Ok(pools)
+}
+
+/// Draws the size of `slot`, and returns its body of that size.
+fn draw(pools: &[SizePool], seed: u64, slot: u64) -> &Bytes {
+    let draw = mix(seed, slot);
+    // Rounding may leave the last bound just below the highest draw.
+    let index = pools.partition_point(|pool| pool.highest_draw < draw).min(pools.len() - 1);
+    take_in_turn(&pools[index].bodies, slot)
 }
 
 /// Returns the pool's body for `slot`, starting again at the first body after the last.

@@ -2,14 +2,20 @@
 
 use super::{Schedule, Shard};
 use crate::envelope;
-use crate::profile::{Phase, Profile};
+use crate::profile::{Payload, Phase, Profile};
 
 impl Profile {
-    /// Returns the size in bytes of each message of a phase: the stated size, or else the length of the payload file with
-    /// the envelope before it. Returns `None` if a trace gives each message its own size, or the payload file cannot be read.
+    /// Returns the payload of a phase: its own, or else that of the workload.
+    pub fn payload_in<'p>(&'p self, phase: &'p Phase) -> &'p Payload {
+        phase.payload.as_ref().unwrap_or(self.workload.payload())
+    }
+
+    /// Returns the size in bytes of a message of a phase: the stated size, the mean of a mix, or else the length of the payload
+    /// file with the envelope before it. Returns `None` if a trace gives each message its own size, or the payload file cannot
+    /// be read.
     pub fn message_bytes(&self, phase: &Phase) -> Option<u64> {
-        let payload = phase.payload.as_ref().unwrap_or(self.workload.payload());
-        if let Some(size) = payload.size() {
+        let payload = self.payload_in(phase);
+        if let Some(size) = payload.mean_size() {
             return Some(size.0);
         }
         let envelope_bytes = if self.workload.stamp.is_in_body() { envelope::LEN } else { 0 };

@@ -14,6 +14,7 @@ use crate::units::Span;
 
 mod payload;
 mod phases;
+mod sizes;
 
 const KEYS: [&str; 18] = [
     "name",
@@ -68,9 +69,10 @@ fn profile(table: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
         profile.window = Span(Duration::from_millis(period.into()));
     }
     profile.differences.extend(payload::difference(table, profile.workload.payload.as_ref())?);
+    profile.differences.extend(sizes::difference(table)?);
     phases::add(table, &mut profile)?;
     match validate::first_problem(&profile) {
-        Some(problem) => Err(table.about(key_of(&problem), &problem.message)),
+        Some(problem) => Err(table.about(key_of(&problem, table), &problem.message)),
         None => Ok(profile),
     }
 }
@@ -155,7 +157,7 @@ fn narrow(count: u32) -> u16 {
 }
 
 /// The OMB key that corresponds to a broken profile rule.
-fn key_of(problem: &Problem) -> &'static str {
+fn key_of(problem: &Problem, table: &Mapping<'_>) -> &'static str {
     let last = problem.path.iter().rev().find_map(|step| match step {
         Step::Key(key) => Some(key.as_str()),
         Step::Index(_) => None,
@@ -166,6 +168,7 @@ fn key_of(problem: &Problem) -> &'static str {
         "groups" => "subscriptionsPerTopic",
         "producers" => "producersPerTopic",
         "consumers" => "consumerPerSubscription",
+        "payload" if table.has(sizes::KEY) => sizes::KEY,
         "payload" => "messageSize",
         "window" => "sampleRateMillis",
         "keys" => "keyDistributor",

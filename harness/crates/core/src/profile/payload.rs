@@ -7,14 +7,20 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use indexmap::IndexMap;
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{MapAccess, Visitor};
+use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::validate::MAX_PAYLOAD_BYTES;
-use super::{ProfileError, Recording, RunnerFiles};
+use super::{ProfileError, Recording, RunnerFiles, Share};
 use crate::envelope;
 use crate::units::{Size, numbers_as_text};
+
+mod mix;
+
+pub(super) use mix::Content;
+pub use mix::Mix;
 
 /// The body of every message. Sizes are of the whole payload, envelope included.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -55,14 +61,27 @@ pub enum Payload {
         #[serde(skip_serializing_if = "Option::is_none")]
         size: Option<Size>,
     },
+    /// `fixed`, `random` or `json` with several sizes. Each message's size is drawn from the seed.
+    #[serde(untagged)]
+    Mixed(Mix),
 }
 
 impl Payload {
-    /// The size of every message, if the profile states it.
+    /// The size of every message, or the largest of a mix. `None` if the profile states none.
     pub(crate) fn size(&self) -> Option<Size> {
         match self {
             Self::Fixed { size } | Self::Random { size, .. } | Self::Json { size } => Some(*size),
             Self::File { size, .. } | Self::Trace { size, .. } => *size,
+            Self::Mixed(mix) => mix.sizes().last(),
+        }
+    }
+
+    /// The mean size of a message. `None` if the profile states no size.
+    pub(crate) fn mean_size(&self) -> Option<Size> {
+        match self {
+            #[expect(clippy::cast_possible_truncation, reason = "between the sizes of the mix")]
+            Self::Mixed(mix) => Some(Size(mix.mean_bytes().round() as u64)),
+            _ => self.size(),
         }
     }
 
@@ -71,15 +90,18 @@ impl Payload {
     /// The plan always subtracts the envelope's length from the stated size. With the stamp in a header, no envelope
     /// precedes the body, so this adds that length first, and the body gets the full stated size.
     pub(crate) fn for_stamp(&self, stamp: envelope::Stamp) -> Self {
+        let added = if stamp.is_in_body() { 0 } else { envelope::LEN as u64 };
         let mut payload = self.clone();
-        let size = match &mut payload {
-            Self::Fixed { size } | Self::Random { size, .. } | Self::Json { size } => Some(size),
-            Self::File { size, .. } | Self::Trace { size, .. } => size.as_mut(),
-        };
-        if let Some(size) = size
-            && !stamp.is_in_body()
-        {
-            size.0 += envelope::LEN as u64;
+        match &mut payload {
+            Self::Fixed { size }
+            | Self::Random { size, .. }
+            | Self::Json { size }
+            | Self::File { size: Some(size), .. }
+            | Self::Trace { size: Some(size), .. } => size.0 += added,
+            Self::File { size: None, .. } | Self::Trace { size: None, .. } => {}
+            Self::Mixed(mix) => {
+                mix.sizes = mix.sizes.iter().map(|(size, share)| (Size(size.0 + added), *share)).collect();
+            }
         }
         payload
     }
@@ -149,18 +171,21 @@ pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
 
 /// The table form of a payload.
 #[derive(Deserialize)]
-#[serde(remote = "Payload", tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 enum PayloadTable {
     Fixed {
-        size: Size,
+        size: Option<Size>,
+        sizes: Option<IndexMap<String, Share>>,
     },
     Random {
-        size: Size,
+        size: Option<Size>,
+        sizes: Option<IndexMap<String, Share>>,
         #[serde(default = "all_random")]
         random_ratio: f64,
     },
     Json {
-        size: Size,
+        size: Option<Size>,
+        sizes: Option<IndexMap<String, Share>>,
     },
     File {
         path: PathBuf,
@@ -170,6 +195,24 @@ enum PayloadTable {
         path: Option<PathBuf>,
         size: Option<Size>,
     },
+}
+
+impl PayloadTable {
+    fn into_payload(self) -> Result<Payload, String> {
+        let (content, size, sizes) = match self {
+            Self::Fixed { size, sizes } => (Content::Fixed, size, sizes),
+            Self::Random { size, sizes, random_ratio } => (Content::Random { random_ratio }, size, sizes),
+            Self::Json { size, sizes } => (Content::Json, size, sizes),
+            Self::File { path, size } => return Ok(Payload::File { path, size }),
+            Self::Trace { path, size } => return Ok(Payload::Trace { path, size }),
+        };
+        match (size, sizes) {
+            (Some(size), None) => Ok(content.with_size(size)),
+            (None, Some(sizes)) => Mix::from_table(content, sizes).map(Payload::Mixed),
+            (Some(_), Some(_)) => Err("give either `size` or `sizes`".to_owned()),
+            (None, None) => Err("the payload needs `size`, like \"256B\", or `sizes`".to_owned()),
+        }
+    }
 }
 
 fn all_random() -> f64 {
@@ -194,7 +237,8 @@ impl<'de> Deserialize<'de> for Payload {
             numbers_as_text!();
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Payload, A::Error> {
-                PayloadTable::deserialize(MapAccessDeserializer::new(map))
+                let table = PayloadTable::deserialize(MapAccessDeserializer::new(map))?;
+                table.into_payload().map_err(A::Error::custom)
             }
         }
 

@@ -18,7 +18,7 @@ impl Profile {
             Some(RateShape::Series(_)) => true,
             Some(RateShape::Trace(pace)) => !pace.repeat && !pace.is_partial,
             Some(RateShape::Constant(_)) => {
-                let payload = phase.payload.as_ref().unwrap_or(self.workload.payload());
+                let payload = self.payload_in(phase);
                 let is_even = phase.arrivals == Arrivals::Constant && !phase.only_consumes();
                 is_even && matches!(payload, Payload::Trace { .. })
             }

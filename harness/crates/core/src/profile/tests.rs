@@ -321,3 +321,10 @@ fn unsupported_settings_for_users_are_refused() {
         assert!(refusal.contains(wanted), "{refusal}");
     }
 }
+
+#[test]
+fn a_list_of_workloads_is_told_that_a_profile_has_one() {
+    let text = "name = 'a'\nphase = []\n[[workload]]\npayload = '300B'\n[[workload]]\npayload = '1KiB'";
+    let error = Profile::parse(text, "test").unwrap_err().to_string();
+    assert!(error.contains("`[workload]`, of which a profile has one"), "{error}");
+}

@@ -104,6 +104,11 @@ fn check_user(profile: &Profile, index: usize, rules: &mut Rules) {
     // Trace records are tied to the plan's slots, which users do not have.
     let sends_trace =
         matches!(user.payload.as_ref().unwrap_or(profile.workload.payload()), Payload::Trace { .. });
+    rules.require(
+        !matches!(user.payload, Some(Payload::Mixed(_))),
+        &["user", &number, "payload"],
+        "must have one `size`; give each size a user, with its `weight`",
+    );
     let least = Size(envelope::LEN as u64);
     let own_size = user.payload.as_ref().and_then(Payload::size);
     let has_valid_size = own_size.is_none_or(|size| (least..=Size(512 << 10)).contains(&size));

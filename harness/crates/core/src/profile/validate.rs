@@ -432,6 +432,9 @@ fn is_name(name: &str, most_chars: usize) -> bool {
 
 /// Describes what is wrong with the payload of the workload or of a phase, or returns `None` if it is valid.
 fn payload_problem(payload: &Payload, profile: &Profile) -> Option<String> {
+    if let Payload::Mixed(mix) = payload {
+        return mix.problem().or_else(|| mix.parts().find_map(|(part, _)| payload_problem(&part, profile)));
+    }
     let has_trace = profile.workload.trace.is_some();
     if let Payload::Trace { path, .. } = payload {
         // `adopt_trace` has already moved the workload's path to [workload.trace] if its extension is known.

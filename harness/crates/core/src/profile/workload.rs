@@ -1,6 +1,9 @@
 //! The messages, topics, producers and consumers of a load.
 
-use serde::de::Error as _;
+use std::fmt;
+
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Keys, MessageIds, MessageSource, Payload, TraceSource};
@@ -12,8 +15,9 @@ use crate::units::Size;
 #[serde(deny_unknown_fields)]
 pub struct Workload {
     /// Required. A size like `"256B"` for random bytes, or a table with `kind` (`fixed`, `random`, `json`, `file` or `trace`)
-    /// and `size`, `path` or `random_ratio`. From 48 B, or 1 B with the `stamp` in a header, to 16 MiB. A trace with its
-    /// `path` here has the fields `timestamp`, `key` and `payload`.
+    /// and `size`, `sizes`, `path` or `random_ratio`. From 48 B, or 1 B with the `stamp` in a header, to 16 MiB. `sizes` has
+    /// up to 32 of them, with 32 MiB in all, and their shares: `{ "1KiB" = "99%", "200KiB" = "1%" }`. A trace with its `path`
+    /// here has the fields `timestamp`, `key` and `payload`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<Payload>,
     /// In place of `payload` for a service: a path, or `{ path, key, headers, fill_binary }`, as the flags of `load`.
@@ -75,7 +79,22 @@ impl Workload {
     pub(super) fn deserialize_with_one_body<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Self, D::Error> {
-        let workload = Self::deserialize(deserializer)?;
+        struct OneTable;
+
+        impl<'de> Visitor<'de> for OneTable {
+            type Value = Workload;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("the table `[workload]`, of which a profile has one")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Workload, A::Error> {
+                Workload::deserialize(MapAccessDeserializer::new(map))
+            }
+        }
+
+        // A derived reader would take the tables of a list for the values of its fields.
+        let workload = deserializer.deserialize_map(OneTable)?;
         match (&workload.payload, &workload.message) {
             (None, None) => Err(D::Error::missing_field("payload")),
             (Some(_), Some(_)) => Err(D::Error::custom("give either `payload` or `message`")),

@@ -15,7 +15,7 @@ use queuebench_model::{Bottleneck, Model, Phase, Trial, consumers_fell_behind_cl
 use queuebench_queue::{Amount, Bound, Holder};
 
 use super::consumer::PREFETCH;
-use crate::profile::{Consumers, Profile};
+use crate::profile::{Consumers, Payload, Profile};
 
 /// Arithmetic explains a figure if it is within these multiples of the measured one.
 const EXPLAINS: RangeInclusive<f64> = 0.5..=2.0;
@@ -96,13 +96,20 @@ pub(super) struct Clients<'a> {
     bounds: &'a [Bound],
     profile: &'a Profile,
     linger: Duration,
-    /// Of the longest message.
+    /// Of the longest message, or the largest mean of a mix.
     message_bytes: usize,
 }
 
 impl<'a> Clients<'a> {
     pub(super) fn new(bounds: &'a [Bound], profile: &'a Profile, linger: Duration) -> Self {
-        Self { bounds, profile, linger, message_bytes: profile.longest_message().max(1) }
+        let is_mixed =
+            profile.phases.iter().any(|phase| matches!(profile.payload_in(phase), Payload::Mixed(_)));
+        let largest_mean = profile.phases.iter().filter_map(|phase| profile.message_bytes(phase)).max();
+        let message_bytes = match largest_mean.and_then(|bytes| usize::try_from(bytes).ok()) {
+            Some(bytes) if is_mixed => bytes,
+            _ => profile.longest_message(),
+        };
+        Self { bounds, profile, linger, message_bytes: message_bytes.max(1) }
     }
 
     /// Finds, for each phase that has no bottleneck yet, a bound of the clients that explains its rate or its latency,

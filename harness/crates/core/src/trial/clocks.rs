@@ -63,7 +63,8 @@ mod tests {
         clocks.set(&[-4_000, 1_000, 6_000]);
         let clock = ConsumerClock::new(&clocks, 2);
         for (producer, due) in [(1, 5_000), (2, 10_000), (3, 10_000), (4, 15_000)] {
-            let message = Envelope { trial_id: 1, sequence: 0, due, key: 0, producer, phase: 0 };
+            let message =
+                Envelope { trial_id: 1, sequence: 0, due, key: 0, producer, phase: 0, payload_bytes: 48 };
             assert_eq!(clock.due(&message), 10_000);
         }
     }

@@ -114,7 +114,7 @@ impl ConsumerSpec {
     /// Records the end-to-end latency of a job that is done at `now`.
     pub(super) fn record_done(&self, message: &Envelope, now: Nanos) {
         self.recorder.lock().receive(message.phase.into(), message.due, now);
-        self.ledger.lock().latencies.note(message.phase, message.due, now);
+        self.ledger.lock().note_latency(message, message.due, now);
     }
 }
 
@@ -385,7 +385,7 @@ impl ReceiptRecorder {
                 None => envelope.due,
             };
             recorder.receive(usize::from(phase), due, now);
-            ledger.latencies.note(phase, due, now);
+            ledger.note_latency(envelope, due, now);
             if let Some(route) = &self.route {
                 // Note that this partition delivered now, so that gaps in its service can be found.
                 route.note_success(delivery.partition(), due, now);

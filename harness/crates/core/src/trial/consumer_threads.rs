@@ -19,7 +19,7 @@ use super::resubscribe::Resubscriber;
 use super::threads::{self, Client, ClientThread, ConnectPermit};
 use super::{Topic, TrialConfig, TrialError};
 use crate::clock;
-use crate::ledger::{ConsumerLedger, Slicer};
+use crate::ledger::{ConsumerLedger, PlannedSizes, Slicer};
 use crate::plan::Plan;
 use crate::profile::Consumers;
 use crate::recorder::{LiveFeed, Progress, ReceiveRecorder, WindowClock, Windows};
@@ -202,11 +202,13 @@ impl ConsumerSetup<'_> {
         let Member { topic, group, index, .. } = *members[0];
         let mut windows = Windows::new(self.window_clock.clone());
         let mut slicer = None;
+        let mut sizes = None;
         // The feed serves the live dashboard, and the slicer serves the comparison of topics and groups. Dead
-        // letters count in neither.
+        // letters count in neither, nor in the figures of their size.
         if !self.is_dead_letter_queue(topic) {
             windows = windows.with_live_feed(LiveFeed::of_deliveries(&self.config.counters));
             slicer = Slicer::for_profile(&self.config.profile, self.window_clock);
+            sizes = PlannedSizes::for_profile(&self.config.profile);
         }
         let recent_p95_ns = windows.recent_p95_ns();
         let recorder = Arc::new(Mutex::new(ReceiveRecorder::new(self.plan.phases.len(), windows)));
@@ -217,7 +219,8 @@ impl ConsumerSetup<'_> {
         let mut clients = Vec::new();
         let mut permits = Vec::new();
         for member in members {
-            let ledger = self.new_ledger(member, slicer.clone()).with_keyless(keyless);
+            let ledger =
+                self.new_ledger(member, slicer.clone()).with_sizes(sizes.clone()).with_keyless(keyless);
             let spec = self.new_spec(member, ledger, &recorder);
             ledgers.push(spec.ledger.clone());
             let received = Arc::clone(received.entry(member.group).or_default());

@@ -28,6 +28,7 @@ pub(super) struct Sent {
     pub(super) sent: Nanos,
     pub(super) sequence: u64,
     pub(super) phase: u16,
+    pub(super) payload_bytes: u32,
 }
 
 /// A [`Sent`] that one thread writes and another reads.
@@ -36,6 +37,7 @@ struct Entry {
     due: AtomicU64,
     sent: AtomicU64,
     sequence: AtomicU64,
+    payload_bytes: AtomicU32,
     phase: AtomicU32,
 }
 
@@ -137,6 +139,7 @@ impl InFlight {
         entry.due.store(message.due, Ordering::Relaxed);
         entry.sent.store(message.sent, Ordering::Relaxed);
         entry.sequence.store(message.sequence, Ordering::Relaxed);
+        entry.payload_bytes.store(message.payload_bytes, Ordering::Relaxed);
         // Publishes the fields above to the thread that reads the outcome.
         entry.phase.store(u32::from(message.phase), Ordering::Release);
     }
@@ -150,6 +153,7 @@ impl InFlight {
             sent: entry.sent.load(Ordering::Relaxed),
             sequence: entry.sequence.load(Ordering::Relaxed),
             phase: u16::try_from(phase).expect("filled from 16 bits"),
+            payload_bytes: entry.payload_bytes.load(Ordering::Relaxed),
         }
     }
 

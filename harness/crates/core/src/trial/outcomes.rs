@@ -54,7 +54,7 @@ impl Records {
         let ledger = &mut self.ledgers[ledger_index];
         ledger.acknowledge(message.sequence);
         ledger.trail.acknowledgements.note(message.sequence, now);
-        ledger.latencies.note(message.phase, message.due, now);
+        ledger.note_response(message.phase, message.payload_bytes, message.due, now);
         // In a closed phase the service time equals the response time, so only the latter is recorded. `take_recorded` copies
         // it.
         if self.is_closed[phase] {
@@ -133,7 +133,7 @@ impl OutcomeTracker {
             }
             Outcome::Rejected(reason) => {
                 records.ledgers[self.ledger_index].reject_for(message.sequence, reason);
-                records.ledgers[self.ledger_index].latencies.note_failure(message.phase);
+                records.ledgers[self.ledger_index].note_failure(message.phase, message.payload_bytes);
                 records.recorder.reject_with_due_time(phase, message.due, now);
                 Progress::add(&self.outcomes.progress.failed, 1);
             }
@@ -142,7 +142,7 @@ impl OutcomeTracker {
                 if reason == UnknownReason::TimedOut {
                     records.recorder.time_out(phase, message.due, now);
                 }
-                records.ledgers[self.ledger_index].latencies.note_failure(message.phase);
+                records.ledgers[self.ledger_index].note_failure(message.phase, message.payload_bytes);
                 records.recorder.count_unknown(phase, 1);
                 Progress::add(&self.outcomes.progress.unknown, 1);
             }

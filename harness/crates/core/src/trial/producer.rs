@@ -21,7 +21,7 @@ use super::sender::{BATCH_MAX, ScheduledSend, SendRecords, Sender};
 use super::threads::{Client, ClientThread, ConnectPermit};
 use super::{STEP_TIMEOUT, Topic, TrialConfig, TrialError, users};
 use crate::clock::Nanos;
-use crate::ledger::{ProducerLedger, Sends, Slicer};
+use crate::ledger::{PlannedSizes, ProducerLedger, Sends, Slicer};
 use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, LiveFeed, Progress, SendRecorder, WindowClock, Windows};
 
@@ -128,10 +128,12 @@ fn new_outcomes(indices: &[u16], plan: &Plan, config: &TrialConfig, window_clock
     let workload = &config.profile.workload;
     // The slicer serves the comparison of response times between topics, so a single topic needs none.
     let slicer = if workload.topics > 1 { Slicer::for_profile(&config.profile, window_clock) } else { None };
+    let sizes = PlannedSizes::for_profile(&config.profile);
     let mut ledgers = Vec::new();
     for index in indices {
         let topic = index / workload.producers;
-        ledgers.push(ProducerLedger::for_one_of(workload.all_producers(), topic, slicer.clone()));
+        let ledger = ProducerLedger::for_one_of(workload.all_producers(), topic, slicer.clone());
+        ledgers.push(ledger.with_sizes(sizes.clone()));
     }
     // The feed passes the acknowledgements on to the live dashboard.
     let live_feed = LiveFeed::of_acknowledgements(&config.counters);

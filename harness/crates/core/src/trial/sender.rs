@@ -66,6 +66,8 @@ pub(super) struct Sender<P> {
     wake_up_owed_since: Option<Nanos>,
     /// The messages of a group, while they are built.
     group: Vec<Message>,
+    /// The size of each of them.
+    group_sizes: Vec<u32>,
 }
 
 /// A group ends with the message that reaches this size, so that its first message does not wait long for the others.
@@ -135,6 +137,7 @@ impl<P: Publisher> Sender<P> {
             cached_now: None,
             wake_up_owed_since: None,
             group: Vec::new(),
+            group_sizes: Vec::new(),
         }
     }
 
@@ -254,9 +257,11 @@ impl<P: Publisher> Sender<P> {
     /// caller must send them.
     pub(super) fn send_group(&mut self, phase: u16, slots: &[DueSlot]) -> usize {
         let mut bytes = 0;
+        self.group_sizes.clear();
         for (sequence, slot) in (self.sequence..).zip(slots) {
             let message = self.build_message(phase, slot.number, slot.due, sequence, None);
             bytes += message.payload.len();
+            self.group_sizes.push(size_of_payload(&message));
             self.group.push(message);
             if bytes >= GROUP_BYTES {
                 break;
@@ -269,7 +274,8 @@ impl<P: Publisher> Sender<P> {
         self.publisher.wake_consumers();
 
         let mut recorder = self.send_records.recorder.lock();
-        for (sequence, &DueSlot { number, due }) in (self.sequence..).zip(&slots[..stored]) {
+        let stored_slots = slots[..stored].iter().zip(&self.group_sizes);
+        for (sequence, (&DueSlot { number, due }, &payload_bytes)) in (self.sequence..).zip(stored_slots) {
             self.sends.note_slot(number);
             self.sends.times.note(sequence, sent);
             recorder.send(usize::from(phase), due, sent);
@@ -277,7 +283,7 @@ impl<P: Publisher> Sender<P> {
                 route.note_request(due);
                 route.note_success(None, due, acknowledged);
             }
-            self.buffered_acks.push((Sent { due, sent, sequence, phase }, acknowledged));
+            self.buffered_acks.push((Sent { due, sent, sequence, phase, payload_bytes }, acknowledged));
         }
         drop(recorder);
         self.sequence += stored as u64;
@@ -297,7 +303,8 @@ impl<P: Publisher> Sender<P> {
         // In a closed phase a message is due when it is sent.
         let due = next.due.unwrap_or(now);
         let message = self.build_message(next.phase, next.slot, due, sequence, body);
-        let sent = Sent { due, sent: now, sequence, phase: next.phase };
+        let sent =
+            Sent { due, sent: now, sequence, phase: next.phase, payload_bytes: size_of_payload(&message) };
         self.tracker.in_flight.fill(next.place, sent);
         if let Some(route) = &self.tracker.route {
             route.note_request(due);
@@ -348,7 +355,9 @@ impl<P: Publisher> Sender<P> {
             // A load without keys has no name for this key.
             None => &[],
         };
-        let envelope = Envelope { trial_id: self.trial_id, sequence, due, key, producer: self.id, phase };
+        let payload_bytes = self.stamp.payload_bytes(body.len());
+        let envelope =
+            Envelope { trial_id: self.trial_id, sequence, due, key, producer: self.id, phase, payload_bytes };
         // Sealing writes the stamp with a checksum of the body, either in front of the body or into a header.
         let (payload, headers) = if self.stamp.is_in_body() {
             let mut payload = self.payload_buffers.take(envelope::LEN + body.len());
@@ -368,6 +377,11 @@ impl<P: Publisher> Sender<P> {
         };
         Message { id, key: self.key_buffers.copy(key_name), payload, headers }
     }
+}
+
+#[inline]
+fn size_of_payload(message: &Message) -> u32 {
+    u32::try_from(message.payload.len()).unwrap_or(u32::MAX)
 }
 
 /// Returns the reason under which a message is counted as refused, when its client returned `error`.

@@ -64,6 +64,7 @@ fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.detail("left_out", &mut phase.is_left_out);
     keys.detail("ranks", &mut phase.ranks);
     keys.proof("breakdowns", &mut phase.breakdowns);
+    keys.detail("sizes", &mut phase.sizes);
     keys.detail("silence", &mut phase.silence);
     keys.detail("timeline", &mut phase.timeline);
 }

@@ -142,6 +142,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     replace(&mut phase.pacing, shard.pacing);
     // Only the merged ledger can tell them anew.
     phase.breakdowns.append(&mut shard.breakdowns);
+    phase.sizes.append(&mut shard.sizes);
     phase.own_waits = phase.own_waits.merged(shard.own_waits);
     replace(&mut phase.disturbance, shard.disturbance);
     replace(&mut phase.clocks, shard.clocks);

@@ -36,6 +36,10 @@ pub fn document(summary: &Summary) -> String {
     if let Some(note) = &summary.burst_note {
         let _ = writeln!(out, "\n{note}");
     }
+    if let Some((heading, table)) = &summary.by_size {
+        let _ = writeln!(out, "\n{}:\n", escape(heading));
+        push_table(&mut out, table);
+    }
     let subjects =
         summary.subjects.iter().map(|(name, text)| format!("**{}**: {}", escape(name), with_code(text)));
     let runs = summary

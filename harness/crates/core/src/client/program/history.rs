@@ -143,7 +143,8 @@ mod tests {
     fn a_long_trial_forgets_only_the_jobs_that_were_done_once() {
         let (mut history, id) = (History::default(), JobId([0; JobId::BYTES]));
         for sequence in 0..2 * DONE_MAX as u64 {
-            let job = Envelope { trial_id: 7, sequence, due: 0, key: 0, producer: 0, phase: 0 };
+            let job =
+                Envelope { trial_id: 7, sequence, due: 0, key: 0, producer: 0, phase: 0, payload_bytes: 48 };
             history.send(id, job, 1);
             let attempts = match sequence {
                 0 => continue,

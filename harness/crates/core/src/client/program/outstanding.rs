@@ -87,7 +87,8 @@ impl Outstanding {
 mod tests {
     use super::*;
 
-    const JOB: Envelope = Envelope { trial_id: 7, sequence: 4, due: 0, key: 0, producer: 1, phase: 0 };
+    const JOB: Envelope =
+        Envelope { trial_id: 7, sequence: 4, due: 0, key: 0, producer: 1, phase: 0, payload_bytes: 48 };
 
     #[test]
     fn an_attempt_that_raised_is_awaited_only_until_another_has_done_its_job() {

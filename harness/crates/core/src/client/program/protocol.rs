@@ -70,18 +70,19 @@ pub(crate) enum Line {
     },
 }
 
-/// A job's envelope, sealed together with the CRC-32 of its body. So judging a job needs no memory of it.
+/// A job's envelope, sealed together with the CRC-32 of its body and the size of its message. So judging a job needs no memory of it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JobId(pub(super) [u8; Self::BYTES]);
 
 impl JobId {
-    pub(super) const BYTES: usize = envelope::LEN + 4;
+    pub(super) const BYTES: usize = envelope::LEN + 8;
 
     /// The envelope and the CRC; `None` for a job of another trial.
     pub(crate) fn open(&self, trial_id: u64) -> Result<Option<(Envelope, u32)>, String> {
-        let [.., a, b, c, d] = self.0;
+        let [.., a, b, c, d, e, f, g, h] = self.0;
+        let (crc, payload_bytes) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
         match Envelope::open(&self.0, trial_id) {
-            Received::Intact(envelope) => Ok(Some((envelope, u32::from_le_bytes([a, b, c, d])))),
+            Received::Intact(envelope) => Ok(Some((Envelope { payload_bytes, ..envelope }, crc))),
             Received::Stray => Ok(None),
             Received::Corrupted => Err("wrote an `id` that is not that of a `send`".to_owned()),
         }
@@ -132,7 +133,8 @@ impl SendWriter {
             }
         };
         self.sealed.clear();
-        job.seal(&crc32fast::hash(body.as_bytes()).to_le_bytes(), &mut self.sealed);
+        let crc_and_size = [crc32fast::hash(body.as_bytes()), job.payload_bytes].map(u32::to_le_bytes);
+        job.seal(crc_and_size.as_flattened(), &mut self.sealed);
         self.id.clear();
         BASE64.encode_string(&self.sealed, &mut self.id);
         // Writing to memory cannot fail.
@@ -143,7 +145,7 @@ impl SendWriter {
             let _ = serde_json::to_writer(out.writer(), &String::from_utf8_lossy(key));
         }
         out.put_slice(b"}\n");
-        JobId(self.sealed[..].try_into().expect("an envelope and a CRC were sealed"))
+        JobId(self.sealed[..].try_into().expect("an envelope, a CRC and a size were sealed"))
     }
 }
 
@@ -196,7 +198,8 @@ mod tests {
 
     use super::*;
 
-    const JOB: Envelope = Envelope { trial_id: 7, sequence: 42, due: 1, key: 3, producer: 1, phase: 2 };
+    const JOB: Envelope =
+        Envelope { trial_id: 7, sequence: 42, due: 1, key: 3, producer: 1, phase: 2, payload_bytes: 300 };
 
     fn send(body: &[u8]) -> Value {
         let mut out = BytesMut::new();

@@ -12,6 +12,11 @@ pub struct Share {
 }
 
 impl Share {
+    /// The share that `part` is of `whole`.
+    pub(in crate::profile) fn of(part: u64, whole: u64) -> Self {
+        Self { percent: 100.0 * part as f64 / whole as f64 }
+    }
+
     /// Returns the share as a fraction from 0 to 1.
     pub fn get(self) -> f64 {
         self.percent / 100.0

@@ -3,23 +3,26 @@
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
+use super::sizes;
 use crate::profile::document::Mapping;
-use crate::profile::{Payload, ProfileError};
+use crate::profile::payload::Content;
+use crate::profile::{Mix, Payload, ProfileError};
 use crate::units::Size;
 
 /// The window of LZ4. With a smaller pool, a compressor finds whole messages again, and never with ours.
 const POOL_BYTES_MIN: u64 = 64 << 10;
 
-/// Converts OMB's settings for the message body to a payload: random bytes, or a file. `workload` is the path of the
+/// Converts OMB's settings for the message body to a payload: random bytes of one or several sizes, or a file. `workload` is the path of the
 /// workload's file, near which the payload file is looked for.
 pub(super) fn read(table: &Mapping<'_>, workload: &str) -> Result<Payload, ProfileError> {
-    if table.has("messageSizeDistribution") {
-        let message = "has no counterpart, as all messages of a phase have one size; say it as `messageSize`";
-        return Err(table.about("messageSizeDistribution", message));
+    let is_randomized = table.flag("useRandomizedPayloads")?;
+    let random_ratio = if is_randomized { table.share("randomBytesRatio")?.unwrap_or(0.0) } else { 0.0 };
+    if let Some(sizes) = sizes::read(table)? {
+        table.remark_no_effect(&["messageSize", "payloadFile"]);
+        return Ok(Payload::Mixed(Mix::new(Content::Random { random_ratio }, sizes)));
     }
     let size = u64::from(table.number("messageSize")?.unwrap_or(0));
-    if table.flag("useRandomizedPayloads")? {
-        let random_ratio = table.share("randomBytesRatio")?.unwrap_or(0.0);
+    if is_randomized {
         return Ok(Payload::Random { size: Size(size), random_ratio });
     }
     let Some(file) = table.text("payloadFile")? else {

@@ -66,7 +66,8 @@ pub(super) fn add(table: &Mapping<'_>, profile: &mut Profile) -> Result<(), Prof
         return Ok(());
     }
     let is_top_speed = rate >= TOP_SPEED_FROM && backlog_gib == 0;
-    let fitting = TOP_SPEED_BYTES / table.number("messageSize")?.unwrap_or(0).max(1);
+    let message_bytes = profile.workload.payload().mean_size().map_or(0, |size| size.0).max(1);
+    let fitting = TOP_SPEED_BYTES / u32::try_from(message_bytes).unwrap_or(u32::MAX);
     let in_flight = fitting
         .clamp(*TOP_SPEED_IN_FLIGHT.start(), *TOP_SPEED_IN_FLIGHT.end())
         .max(profile.workload.all_producers().into());
@@ -77,7 +78,7 @@ pub(super) fn add(table: &Mapping<'_>, profile: &mut Profile) -> Result<(), Prof
         phases.push(Phase { measured: false, ..load.phase("warmup", minutes(warmup)) });
     }
     if backlog_gib > 0 {
-        let build = build(table, rate, backlog_gib, profile.workload.groups)?;
+        let build = build(table, rate, backlog_gib, message_bytes, profile.workload.groups)?;
         phases.push(Phase { consumers: Consumers::Paused, ..load.phase("build", build) });
         // OMB goes on producing until the backlog has drained, and then for the test's duration.
         let longest =
@@ -100,13 +101,18 @@ fn minutes(count: u32) -> Span {
 
 /// Returns how long consumers must pause for a backlog of `gib` GiB to build up at `rate` messages per second. Refuses
 /// the backlog settings that cannot be kept.
-fn build(table: &Mapping<'_>, rate: u32, gib: u32, groups: u16) -> Result<Span, ProfileError> {
+fn build(
+    table: &Mapping<'_>,
+    rate: u32,
+    gib: u32,
+    message_bytes: u64,
+    groups: u16,
+) -> Result<Span, ProfileError> {
     if groups == 0 {
         return Err(
             table.about("consumerBacklogSizeGB", "needs a subscription with consumers, which drain it")
         );
     }
-    let message_bytes = u64::from(table.number("messageSize")?.unwrap_or(0)).max(1);
     // A message counts towards the backlog once per group.
     let messages = (u64::from(gib) << 30) / message_bytes / u64::from(groups);
     let length = Span(Duration::from_secs(messages.div_ceil(u64::from(rate))));

@@ -42,6 +42,17 @@ fn a_workload_becomes_an_equivalent_profile() {
 }
 
 #[test]
+fn each_range_of_a_distribution_becomes_its_middle() {
+    let ranges = "messageSizeDistribution: { 0-64: 1, 0-256: 5, 1KB-3KB: 1, 2048-2048: 1, 1MB-2MB: 0 }";
+    let Import { profile, remarks } = imported(&ORDERS.replace("messageSize: 512", ranges));
+    let Some(Payload::Mixed(mix)) = &profile.workload.payload else { panic!("{profile:?}") };
+    let part = |bytes, share| (Payload::Random { size: Size(bytes), random_ratio: 0.4 }, share);
+    assert_eq!(Vec::from_iter(mix.parts()), [part(48, 0.125), part(128, 0.625), part(2_048, 0.25)]);
+    assert!(matches!(&profile.differences[..], [only] if only.contains("have 48 B")), "{profile:?}");
+    assert_eq!(remarks, [""; 0]);
+}
+
+#[test]
 fn a_small_pool_of_payloads_runs_as_a_larger_one_and_the_report_says_so() {
     let Import { profile, .. } = imported(&ORDERS.replace("PoolSize: 256", "PoolSize: 2"));
     assert!(matches!(&profile.differences[..], [only] if only.contains("runs as a larger pool")));
@@ -61,7 +72,22 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         (
             "messageSize: 512",
             "messageSizeDistribution: { a: 3 }",
-            ", line 11: `messageSizeDistribution` has no",
+            ", line 11: `messageSizeDistribution.a` must be a range of sizes",
+        ),
+        (
+            "messageSize: 512",
+            "messageSizeDistribution: { 9-1: 3 }",
+            ", line 11: `messageSizeDistribution.9-1` must",
+        ),
+        (
+            "messageSize: 512",
+            "messageSizeDistribution: { 1-9: 0 }",
+            ", line 11: `messageSizeDistribution` needs a",
+        ),
+        (
+            "messageSize: 512",
+            "messageSizeDistribution: { 20MB-30MB: 1 }",
+            ", line 11: `messageSizeDistribution` must be at most 16MiB",
         ),
         ("topics: 2\n", "", ": `topics` must be 1 to 10000"),
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),

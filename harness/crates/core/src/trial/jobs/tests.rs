@@ -75,7 +75,8 @@ fn only_a_few_long_waits_show_stranded_messages() {
 }
 
 fn attempt(sequence: u64, deliveries: u32, began: Nanos) -> Attempt {
-    let message = Envelope { trial_id: 0, sequence, due: 0, key: 0, producer: 0, phase: 0 };
+    let message =
+        Envelope { trial_id: 0, sequence, due: 0, key: 0, producer: 0, phase: 0, payload_bytes: 48 };
     Attempt {
         message,
         group: 0,

@@ -1,0 +1,64 @@
+//! Loads whose messages have mixed sizes.
+
+use serde_json::Value;
+
+use super::{Folder, assert_exit, page, queuebench, record, text, with_profile, words};
+
+const RUN: &str = "compare queues --backends memory --profile quick.toml";
+
+fn mixed(more: &str) -> Folder {
+    with_profile(&format!(
+        "name = 'mixed'\ntrials = 1\nphase = [{{ name = 'steady', model = 'open', rate = '1000/s', duration = '1s' }}]\n\
+         [workload]\npayload = {{ kind = 'random', sizes = {{ '100B' = '90%', '20KiB' = '10%' }} }}\n{more}"
+    ))
+}
+
+/// The bytes, the acknowledged and the received messages of each size.
+fn counts(dir: &Folder) -> Vec<[u64; 3]> {
+    let record = record(dir.path());
+    let sizes = record["subjects"][0]["trials"][0]["phases"][0]["extra"]["sizes"].as_array().cloned();
+    let of_size = |size: Value| {
+        [&size["bytes"], &size["response_us"]["count"], &size["end_to_end_us"]["count"]]
+            .map(|number| number.as_u64().expect("a count"))
+    };
+    sizes.unwrap_or_default().into_iter().map(of_size).collect()
+}
+
+#[test]
+fn each_size_has_its_count_its_bytes_and_its_latency() {
+    for (more, groups) in [("", 1), ("groups = 2", 2), ("[consumer]\nwork = '0.1ms'", 1)] {
+        let dir = mixed(more);
+        let run = queuebench(dir.path(), &words(&format!("{RUN} --seed 1")));
+        assert_exit(&run, 0);
+        let large = counts(&dir)[1][1];
+        let small = 1_000 - large;
+        assert!((70..130).contains(&large), "{large}");
+        assert_eq!(counts(&dir), [[100, small, small * groups], [20_480, large, large * groups]], "{more}");
+
+        let summary = text(&run.stdout);
+        let row = summary.lines().find(|line| line.contains("20 KiB")).unwrap_or_else(|| panic!("{summary}"));
+        let cells = Vec::from_iter(row.split_whitespace());
+        assert_eq!(cells[3], large.to_string(), "{row}");
+        let megabytes: f64 = cells[4].parse().unwrap();
+        assert!((megabytes / (large as f64 * 0.02048) - 1.0).abs() < 0.2, "{more}: {row}");
+        assert!(page(dir.path()).contains("End-to-end latency of each size in steady"));
+    }
+}
+
+#[test]
+fn a_load_that_only_publishes_has_the_response_time_of_each_size() {
+    let dir = mixed("groups = 0");
+    let run = queuebench(dir.path(), &words(RUN));
+    assert_exit(&run, 0);
+    assert!(text(&run.stdout).contains("Response time of each size in steady"), "{}", text(&run.stdout));
+}
+
+#[test]
+fn one_size_on_the_command_line_replaces_the_mix() {
+    for flag in ["--payload 300B", "--set workload.payload.size=300B"] {
+        let dir = mixed("");
+        assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} {flag}"))), 0);
+        assert_eq!(record(dir.path())["profile"]["workload"]["payload"]["size"], "300B");
+        assert!(counts(&dir).is_empty());
+    }
+}
