@@ -46,6 +46,34 @@ fn each_size_has_its_count_its_bytes_and_its_latency() {
 }
 
 #[test]
+fn the_bytes_of_a_size_have_no_earlier_backlog_and_a_size_that_was_never_drawn_has_a_row() {
+    let dir = with_profile(
+        "name = 'carry'\ntrials = 1\nworkload.payload = '100B'\n\
+         [[phase]]\nname = 'build'\nmodel = 'open'\nrate = '1000/s'\nduration = '1s'\nconsumers = 'paused'\n\
+         [[phase]]\nname = 'mix'\nmodel = 'open'\nrate = '100/s'\nduration = '1s'\n\
+         payload = { kind = 'fixed', sizes = { '10kB' = '99.9999%', '20kB' = '0.0001%' } }",
+    );
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --seed 1")));
+    assert_exit(&run, 0);
+    let summary = text(&run.stdout);
+    let row =
+        |size| words(summary.lines().find(|line| line.contains(size)).unwrap_or_else(|| panic!("{summary}")));
+    assert!((0.8..1.2).contains(&row("10 kB")[4].parse::<f64>().unwrap()), "{summary}");
+    assert_eq!(row("20 kB")[3..], ["0", "0", "–", "–", "–", "–"]);
+}
+
+#[test]
+fn phases_with_one_rate_and_different_payloads_are_named() {
+    let dir = with_profile(
+        "name = 'two'\ntrials = 1\nworkload.payload = '100B'\nphase = [\n\
+         { name = 'small', model = 'open', rate = '100/s', duration = '500ms' },\n\
+         { name = 'large', model = 'open', rate = '100/s', duration = '500ms', payload = '1KiB' }]",
+    );
+    let summary = text(&queuebench(dir.path(), &words(RUN)).stdout);
+    assert!(summary.contains("at 100/s in small") || summary.contains("at 100/s in large"), "{summary}");
+}
+
+#[test]
 fn a_load_that_only_publishes_has_the_response_time_of_each_size() {
     let dir = mixed("groups = 0");
     let run = queuebench(dir.path(), &words(RUN));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use queuebench_model::{Latency, Metric, SizeFigures};
 
 use super::{Concluded, Subject, statistics::median};
+use crate::run::mixed_sizes;
 
 /// What one subject did with the messages of one size.
 #[derive(Debug, PartialEq)]
@@ -14,18 +15,19 @@ pub(crate) struct OfSize {
     pub(crate) sent: u64,
     /// Those of them that have no latency: they were rejected, got no response, or did not arrive.
     pub(crate) failed: u64,
-    /// Its part of the phase's rate, with each message once, however many groups get it. `None` if that is unknown.
+    /// What the subject acknowledged. The rate of deliveries would include an earlier phase's backlog. `None` if it is unknown.
     pub(crate) bytes_per_s: Option<f64>,
     /// The p50, p95 and p99, each as the median of the trials. One is `None` if the trials have too few messages for it,
     /// and infinite if it reaches the failed messages.
-    pub(crate) percentiles: [(Metric, Option<f64>); 3],
-    /// `None` if all have failed.
+    pub(crate) percentiles: [Option<f64>; 3],
+    /// `None` if none has a latency.
     pub(crate) longest_us: Option<f64>,
 }
 
 /// The messages of one size in one trial, with the latency that the phase leads with.
 struct Sample {
     sent: u64,
+    acknowledged: u64,
     failed: u64,
     latency_us: Latency,
 }
@@ -35,7 +37,12 @@ impl Sample {
     fn new(figures: &SizeFigures, groups: Option<u64>) -> Self {
         let latency_us = if groups.is_some() { figures.end_to_end_us } else { figures.response_us };
         let served = latency_us.count / groups.unwrap_or(1).max(1);
-        Self { sent: figures.sent(), failed: figures.sent().saturating_sub(served), latency_us }
+        Self {
+            sent: figures.sent(),
+            acknowledged: figures.response_us.count,
+            failed: figures.sent().saturating_sub(served),
+            latency_us,
+        }
     }
 
     /// The percentile above which one in `one_in` messages lies.
@@ -70,20 +77,19 @@ impl Concluded {
                 by_size.entry(figures.bytes).or_default().push(Sample::new(figures, groups));
             }
         }
-        let metrics = if is_end_to_end {
-            [Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99]
-        } else {
-            [Metric::ResponseP50, Metric::ResponseP95, Metric::ResponseP99]
-        };
-        let all_served: u64 = by_size.values().flatten().map(|sample| sample.latency_us.count).sum();
-        let rate_metric = self.rate_metric(phase);
-        let copies = if rate_metric == Metric::Received { self.profile.consumer_groups.max(1) } else { 1 };
-        let per_s = subject.median(phase, rate_metric).map(|per_s| per_s / copies as f64);
+        // A rare size may never have been drawn. Its empty row shows that it was not tested.
+        if !by_size.is_empty() {
+            for (bytes, _) in mixed_sizes(self.profile.payload_in(phase)) {
+                by_size.entry(bytes).or_default();
+            }
+        }
+        let all_acknowledged: u64 = by_size.values().flatten().map(|sample| sample.acknowledged).sum();
+        let per_s = subject.median(phase, Metric::Throughput);
 
         let mut sizes = Vec::new();
         for (bytes, samples) in by_size {
-            let served: u64 = samples.iter().map(|sample| sample.latency_us.count).sum();
-            let share = served as f64 / all_served.max(1) as f64;
+            let acknowledged: u64 = samples.iter().map(|sample| sample.acknowledged).sum();
+            let share = acknowledged as f64 / all_acknowledged.max(1) as f64;
             let of_trials = |one_in, figure| {
                 median(&Vec::from_iter(samples.iter().filter_map(|sample| sample.percentile(one_in, figure))))
             };
@@ -94,9 +100,9 @@ impl Concluded {
                 failed: samples.iter().map(|sample| sample.failed).sum(),
                 bytes_per_s: per_s.map(|per_s| per_s * share * bytes as f64),
                 percentiles: [
-                    (metrics[0], of_trials(2, |latency| latency.p50)),
-                    (metrics[1], of_trials(20, |latency| latency.p95)),
-                    (metrics[2], of_trials(100, |latency| latency.p99)),
+                    of_trials(2, |latency| latency.p50),
+                    of_trials(20, |latency| latency.p95),
+                    of_trials(100, |latency| latency.p99),
                 ],
                 longest_us: with_latency.map(|sample| sample.latency_us.max).max_by(f64::total_cmp),
             });

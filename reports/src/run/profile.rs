@@ -127,6 +127,13 @@ impl Work {
 }
 
 impl Profile {
+    /// The payload of a phase as it is written: its own, or else that of the workload.
+    pub(crate) fn payload_in(&self, phase: &str) -> &Value {
+        let planned = self.phases.iter().find(|planned| planned.name == phase);
+        let own = planned.and_then(|planned| planned.as_written.get("payload"));
+        own.unwrap_or(&self.as_written["workload"]["payload"])
+    }
+
     /// The number of each planned fault of this kind, from 1, and how many seconds it lasts.
     pub(crate) fn faults_of_kind<'p>(&'p self, kind: &'p str) -> impl Iterator<Item = (usize, f64)> + 'p {
         let all = self.as_written["fault"].as_array().into_iter().flatten();
@@ -146,20 +153,22 @@ fn seconds(text: &str) -> Option<f64> {
 }
 
 /// The bytes and the share of each size of a `payload` as it is written, from the smallest. Empty unless it has `sizes`.
-pub(crate) fn mixed_sizes(payload: &Value) -> Vec<(f64, f64)> {
+pub(crate) fn mixed_sizes(payload: &Value) -> Vec<(u64, f64)> {
     let read = |(size, share): (&String, &Value)| {
         let (number, unit) = size.split_at(size.find(char::is_alphabetic)?);
+        #[expect(clippy::cast_possible_truncation, reason = "a number of bytes")]
+        let bytes = (number.parse::<f64>().ok()? * spelling::bytes(unit)?) as u64;
         let percent: f64 = share.as_str()?.strip_suffix('%')?.parse().ok()?;
-        (percent > 0.0).then_some((number.parse::<f64>().ok()? * spelling::bytes(unit)?, percent / 100.0))
+        (percent > 0.0).then_some((bytes, percent / 100.0))
     };
     let mut sizes = Vec::from_iter(payload["sizes"].as_object().into_iter().flatten().filter_map(read));
-    sizes.sort_by(|a, b| a.0.total_cmp(&b.0));
+    sizes.sort_by_key(|(bytes, _)| *bytes);
     sizes
 }
 
 /// The mean bytes of a message of such a `payload`. `None` unless it has `sizes`.
 pub(crate) fn mean_of_mixed_sizes(payload: &Value) -> Option<f64> {
-    mixed_sizes(payload).into_iter().map(|(bytes, share)| bytes * share).reduce(|sum, part| sum + part)
+    mixed_sizes(payload).into_iter().map(|(bytes, share)| bytes as f64 * share).reduce(|sum, part| sum + part)
 }
 
 /// `None` for a value that is left out, or cannot be read.

@@ -68,15 +68,13 @@ fn latencies(
 /// One for every ten seconds of a phase, or for the whole phase if it contains no window.
 fn periods(trial: &TrialSeries, phase: &Phase, of_phase: &Latencies) -> Vec<Period> {
     let windows: Vec<&Window> = trial.windows_within(phase).collect();
-    if windows.is_empty() {
-        return vec![Period {
-            acknowledged_per_s: phase.achieved_per_s,
-            errors_per_s: phase.errors as f64 / phase.length_s().max(f64::EPSILON),
-            received_per_s: phase.received_per_s,
-            backlog: 0,
-            latencies: Vec::new(),
-        }];
-    }
+    let whole_phase = |backlog| Period {
+        acknowledged_per_s: phase.achieved_per_s,
+        errors_per_s: phase.errors as f64 / phase.length_s().max(f64::EPSILON),
+        received_per_s: phase.received_per_s,
+        backlog,
+        latencies: Vec::new(),
+    };
     let period = |windows: &[&Window]| {
         let last = windows[windows.len() - 1];
         let seconds = last.start_s + trial.series.window_s - windows[0].start_s;
@@ -90,12 +88,13 @@ fn periods(trial: &TrialSeries, phase: &Phase, of_phase: &Latencies) -> Vec<Peri
         }
     };
     let number = |window: &Window| ((window.start_s - phase.start_s) / PERIOD_S).floor();
-    let mut periods = Vec::from_iter(windows.chunk_by(|a, b| number(a) == number(b)).map(period));
-    if let [whole_phase] = &mut periods[..] {
-        // The phase's own latencies are exact.
-        whole_phase.latencies.clear();
+    let periods = Vec::from_iter(windows.chunk_by(|a, b| number(a) == number(b)).map(period));
+    // The phase's own figures are exact, and its windows may cover only a part of it.
+    match &periods[..] {
+        [] => vec![whole_phase(0)],
+        [only] => vec![whole_phase(only.backlog)],
+        _ => periods,
     }
-    periods
 }
 
 /// The payload of a phase: its own, or that of the workload.

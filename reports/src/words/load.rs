@@ -76,10 +76,9 @@ pub(crate) fn brief_load(run: &Concluded, phase: &str) -> String {
 
 /// The payload of a phase, or of all phases, as the profile writes it. `None` if the phases may differ.
 fn payload<'r>(run: &'r Concluded, phase: Option<&str>) -> Option<&'r Value> {
-    let mut own = run.profile.phases.iter().filter(|planned| phase.is_none_or(|name| planned.name == name));
-    match own.find_map(|planned| planned.as_written.get("payload")) {
-        Some(_) if phase.is_none() => None,
-        Some(payload) => Some(payload),
+    match phase {
+        Some(phase) => Some(run.profile.payload_in(phase)),
+        None if run.profile.phases.iter().any(|planned| planned.as_written.get("payload").is_some()) => None,
         None => Some(&run.profile.as_written["workload"]["payload"]),
     }
 }
@@ -92,13 +91,12 @@ fn single_size(payload: &Value) -> Option<(f64, &str)> {
 }
 
 /// Like `1 KiB to 200 KiB`. `None` unless the payload has `sizes`.
-#[expect(clippy::cast_possible_truncation, reason = "a number of bytes")]
 pub(crate) fn range_of_sizes(payload: &Value) -> Option<String> {
     match &mixed_sizes(payload)[..] {
         [] => None,
-        [(only, _)] => Some(size_words(*only as u64)),
+        [(only, _)] => Some(size_words(*only)),
         [(smallest, _), .., (largest, _)] => {
-            Some(format!("{} to {}", size_words(*smallest as u64), size_words(*largest as u64)))
+            Some(format!("{} to {}", size_words(*smallest), size_words(*largest)))
         }
     }
 }

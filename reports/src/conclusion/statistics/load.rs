@@ -19,12 +19,26 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
     }
     let Some(first) = run.phases_named(phase).next() else { return phase.to_owned() };
     match (first.model, run.asked_per_s(phase), first.in_flight) {
+        (Model::Open, Some(offered @ f64::MIN_POSITIVE..), _)
+            if shares_rate_with_other_payload(run, phase) =>
+        {
+            format!("at {} messages/s in {phase}", rate(offered))
+        }
         (Model::Open, Some(0.0), _) => "while nothing is sent".to_owned(),
         (Model::Open, Some(offered), _) => format!("at {} messages/s", rate(offered)),
         (Model::Closed, _, Some(in_flight)) => format!("with {in_flight} in flight"),
         (Model::Closed, ..) => "at full load".to_owned(),
         (Model::Open, ..) => format!("in {phase}"),
     }
+}
+
+/// Whether the rate does not identify a phase, since another measured one sends other messages at that rate.
+fn shares_rate_with_other_payload(run: &Run, phase: &str) -> bool {
+    let payload = |name: &str| run.planned(name).map(|planned| &planned.as_written["payload"]);
+    let mut others = run.profile.phases.iter().filter(|other| other.is_measured);
+    others.any(|other| {
+        payload(&other.name) != payload(phase) && run.asked_per_s(&other.name) == run.asked_per_s(phase)
+    }) && run.planned(phase).is_some()
 }
 
 /// The p95 that a user gets: end to end if consumers run and their latency is known, otherwise the response time.

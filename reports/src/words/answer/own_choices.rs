@@ -77,7 +77,7 @@ fn raised_limits(run: &Concluded) -> Option<Caveat> {
     let less = if limits.any(|limit| limit.contains("connections")) {
         "fewer `--consumers`"
     } else {
-        "a smaller `--payload`"
+        "smaller messages"
     };
     let text = format!(
         "As shipped, {} would refuse this load, so the run raised the limit. Raise it on your server too, or try {less}.",

@@ -7,13 +7,12 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use indexmap::IndexMap;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::validate::MAX_PAYLOAD_BYTES;
-use super::{ProfileError, Recording, RunnerFiles, Share};
+use super::{ProfileError, Recording, RunnerFiles};
 use crate::envelope;
 use crate::units::{Size, numbers_as_text};
 
@@ -21,6 +20,7 @@ mod mix;
 
 pub(super) use mix::Content;
 pub use mix::Mix;
+use mix::SizesTable;
 
 /// The body of every message. Sizes are of the whole payload, envelope included.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -175,17 +175,17 @@ pub(crate) fn fitted(content: &[u8], size: Option<Size>) -> Cow<'_, [u8]> {
 enum PayloadTable {
     Fixed {
         size: Option<Size>,
-        sizes: Option<IndexMap<String, Share>>,
+        sizes: Option<SizesTable>,
     },
     Random {
         size: Option<Size>,
-        sizes: Option<IndexMap<String, Share>>,
+        sizes: Option<SizesTable>,
         #[serde(default = "all_random")]
         random_ratio: f64,
     },
     Json {
         size: Option<Size>,
-        sizes: Option<IndexMap<String, Share>>,
+        sizes: Option<SizesTable>,
     },
     File {
         path: PathBuf,

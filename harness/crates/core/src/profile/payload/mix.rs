@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
-use serde::Serialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Payload;
 use crate::profile::Share;
@@ -14,6 +15,8 @@ const SIZES_MAX: usize = 32;
 const SUM_OF_SIZES_MAX: Size = Size(32 << 20);
 /// Shares like three times `33.3%` may miss the whole by this much.
 const ROUNDING: f64 = 0.0015;
+
+const EXAMPLE: &str = r#"{ "1KiB" = "99%", "200KiB" = "1%" }"#;
 
 /// The sizes of a payload, each with its share of the messages.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -32,6 +35,16 @@ pub(in crate::profile) enum Content {
     Json,
 }
 
+/// The table `sizes`, with its keys and values as the profile writes them.
+pub(super) struct SizesTable(IndexMap<String, String>);
+
+impl<'de> Deserialize<'de> for SizesTable {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let wanted = |_| D::Error::custom(format!("want `sizes` like {EXAMPLE}, with all in quotes"));
+        IndexMap::deserialize(deserializer).map(Self).map_err(wanted)
+    }
+}
+
 impl Content {
     pub(super) fn with_size(self, size: Size) -> Payload {
         match self {
@@ -47,12 +60,11 @@ impl Mix {
         Self { content, sizes }
     }
 
-    /// Reads the table `sizes`, whose keys are as the profile writes them.
-    pub(super) fn from_table(content: Content, table: IndexMap<String, Share>) -> Result<Self, String> {
+    pub(super) fn from_table(content: Content, SizesTable(table): SizesTable) -> Result<Self, String> {
         let mut sizes = BTreeMap::new();
         for (text, share) in table {
             let size: Size = text.parse().map_err(|error| format!("in `sizes`, {error}"))?;
-            if sizes.insert(size, share).is_some() {
+            if sizes.insert(size, share.parse()?).is_some() {
                 return Err(format!("`sizes` has {size} twice; give it once, with the sum of its shares"));
             }
         }
@@ -89,7 +101,7 @@ impl Mix {
     /// Describes what is wrong with the table as a whole. Each of its sizes has the rules of a single one too.
     pub(in crate::profile) fn problem(&self) -> Option<String> {
         if self.sizes.is_empty() {
-            return Some(r#"needs `sizes` like { "1KiB" = "99%", "200KiB" = "1%" }"#.to_owned());
+            return Some(format!("needs `sizes` like {EXAMPLE}"));
         }
         if self.sizes.len() > SIZES_MAX {
             return Some(format!("has {} sizes, and may have {SIZES_MAX}", self.sizes.len()));
@@ -172,7 +184,10 @@ mod tests {
         for (keys, wanted) in [
             ("sizes = { '1KiB' = '90%', '2KiB' = '1%' }", "add up to 91%; they must add up to 100%"),
             ("sizes = { '1KiB' = '50%', '1024B' = '50%' }", "has 1KiB twice"),
-            ("sizes = { '1KiB' = 99, '2KiB' = 1 }", "want a share like \"10%\""),
+            ("sizes = { '1KiB' = 99, '2KiB' = 1 }", "with all in quotes"),
+            ("sizes = { 1.5KiB = '100%' }", "with all in quotes"),
+            ("sizes = ['1KiB', '2KiB']", "want `sizes` like"),
+            ("sizes = { '1KiB' = 'most' }", "`most` is not a share"),
             ("sizes = { 'big' = '100%' }", "in `sizes`"),
             ("sizes = { '10B' = '50%', '1KiB' = '50%' }", "at least 48B"),
             ("sizes = { '17MiB' = '50%', '1KiB' = '50%' }", "at most 16MiB"),
