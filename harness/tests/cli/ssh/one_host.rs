@@ -30,7 +30,12 @@ impl Hosts {
         fn add(folder: &Path, name: &str, names: &mut BTreeSet<String>) {
             for entry in fs::read_dir(folder).expect("a folder").flatten() {
                 let name = format!("{name}/{}", entry.file_name().display());
-                if entry.path().is_dir() { add(&entry.path(), &name, names) } else { _ = names.insert(name) }
+                // Which charts a run has depends on what it measured, so their folder stands for them.
+                if entry.path().is_dir() && entry.file_name() != "charts" {
+                    add(&entry.path(), &name, names);
+                } else {
+                    names.insert(name);
+                }
             }
         }
         let mut names = BTreeSet::new();
