@@ -109,7 +109,10 @@ pub(crate) fn message_size(run: &Concluded) -> Option<String> {
 
 /// A rate of messages as one of bytes, like `12.8 MB/s`.
 pub(crate) fn megabytes_per_s(run: &Concluded, phase: Option<&str>, per_s: f64) -> Option<String> {
-    let payload = payload(run, phase).filter(|_| run.counted == Counted::Messages)?;
+    if run.counted != Counted::Messages {
+        return None;
+    }
+    let payload = payload(run, phase)?;
     let bytes = match single_size(payload) {
         Some((number, unit)) => number * spelling::bytes(unit)?,
         None => mean_of_mixed_sizes(payload)?,

@@ -34,11 +34,14 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
 
 /// Whether the rate does not identify a phase, since another measured one sends other messages at that rate.
 fn shares_rate_with_other_payload(run: &Run, phase: &str) -> bool {
-    let payload = |name: &str| run.planned(name).map(|planned| &planned.as_written["payload"]);
-    let mut others = run.profile.phases.iter().filter(|other| other.is_measured);
-    others.any(|other| {
-        payload(&other.name) != payload(phase) && run.asked_per_s(&other.name) == run.asked_per_s(phase)
-    }) && run.planned(phase).is_some()
+    if run.planned(phase).is_none() {
+        return false;
+    }
+    let payload = run.profile.payload_in(phase);
+    let per_s = run.asked_per_s(phase);
+    let mut measured = run.profile.phases.iter().filter(|other| other.is_measured);
+    measured
+        .any(|other| run.profile.payload_in(&other.name) != payload && run.asked_per_s(&other.name) == per_s)
 }
 
 /// The p95 that a user gets: end to end if consumers run and their latency is known, otherwise the response time.

@@ -80,7 +80,8 @@ impl JobId {
     /// The envelope and the CRC; `None` for a job of another trial.
     pub(crate) fn open(&self, trial_id: u64) -> Result<Option<(Envelope, u32)>, String> {
         let [.., a, b, c, d, e, f, g, h] = self.0;
-        let (crc, payload_bytes) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
+        let crc = u32::from_le_bytes([a, b, c, d]);
+        let payload_bytes = u32::from_le_bytes([e, f, g, h]);
         match Envelope::open(&self.0, trial_id) {
             Received::Intact(envelope) => Ok(Some((Envelope { payload_bytes, ..envelope }, crc))),
             Received::Stray => Ok(None),

@@ -49,7 +49,8 @@ fn weights(workload: &Mapping<'_>) -> Result<Option<Vec<(u64, u64)>>, ProfileErr
 
 fn middle_of(range: &str) -> Option<u64> {
     let (from, to) = range.split_once('-')?;
-    let (from, to) = (bytes_of(from)?, bytes_of(to)?);
+    let from = bytes_of(from)?;
+    let to = bytes_of(to)?;
     (from <= to).then(|| from.midpoint(to))
 }
 
