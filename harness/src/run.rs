@@ -9,7 +9,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `experiment` | Says what to measure. A sweep has several *points*, each a complete load. Any other run has one. |
+//! | `experiment` | Says what to measure. A sweep has several *points*, each a complete load. So has a run with several workloads. |
 //! | `engine` | Starts the servers, warms them up and runs the trials. Its *benchmark* is one system at one point. |
 //! | `engine::schedule` | Chooses the next trial from the results so far. It does no I/O. |
 //! | `testbed` | Owns the servers and the load machines, and prepares each trial. |
@@ -50,10 +50,10 @@ pub(crate) mod trial;
 
 pub(crate) use engine::RunReport;
 use engine::journal::Journal;
-use engine::schedule::{Climbs, Rounds, Schedule, Searches};
+use engine::schedule::{Climbs, Rounds, ScaledSearch, Schedule, Searches};
 use engine::{AnyTestbed, Engine, Part, follow_up};
 use experiment::record::short_id;
-use experiment::{Experiment, Point, Task, folder_profile, programs, secrets};
+use experiment::{Experiment, Point, Task, folder_profile, programs, secrets, workloads};
 use testbed::Testbed;
 use testbed::benchmark::RunOutput;
 use testbed::servers::log_names::LogNames;
@@ -114,12 +114,15 @@ async fn run_on(
     let forecast = experiment::preview::forecast(&experiment);
     // The points move into the parts, so that a trace's memory can be freed once its copy is written.
     let points = std::mem::take(&mut experiment.points);
+    // The folder gets the profiles as the user would write them, with all their workloads.
+    let unsplit = if experiment.profile.workloads.is_empty() { Vec::new() } else { points.clone() };
+    let (axes, points) = workloads::split(&experiment.axes, points)?;
     let whole = begin_journal(&experiment, machines.as_deref(), ui).await?;
     let output = Rc::clone(&whole.output);
     let testbed = set_up_testbed(&experiment, &points, &output, machines, ui, stop);
 
-    let (sweep, mut parts) = begin_parts(whole, &experiment.axes, points)?;
-    for remark in write_profiles(&experiment, sweep.as_ref(), &parts)? {
+    let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
+    for remark in write_profiles(&experiment, sweep.as_ref(), &parts, &unsplit)? {
         ui.say(&remark);
     }
     let _traces = share_traces(&mut parts)?;
@@ -147,7 +150,7 @@ async fn run_on(
             part.journal.failures.push(failure.to_owned());
         }
     }
-    finish(&engine, sweep, &experiment.axes, parts)
+    finish(&engine, sweep, &axes, parts)
 }
 
 /// Creates the run's folder with its log and its empty record. Fails before that if the user gave a baseline (an
@@ -232,11 +235,12 @@ fn begin_parts(
 }
 
 /// Writes into the folders of the run and of each point a profile with which the user can repeat it. `sweep` is `None`
-/// in a run with a single point. Returns remarks for the user.
+/// in a run with a single point. `unsplit` has the points with all their workloads, if they have several. Returns remarks for the user.
 fn write_profiles(
     experiment: &Experiment,
     sweep: Option<&Journal>,
     parts: &[Part],
+    unsplit: &[Point],
 ) -> anyhow::Result<Vec<String>> {
     let Experiment { axes, repeat, .. } = experiment;
     let whole = sweep.unwrap_or(&parts[0].journal);
@@ -251,8 +255,9 @@ fn write_profiles(
         writer.finish(&point.profile, &point.subjects, axes)?;
         return Ok(remarks);
     }
+    let mut unsplit = unsplit.iter().cycle();
     for (number, Part { point, journal }) in (1..).zip(parts) {
-        writer.write_point(&journal.folder, number, point)?;
+        writer.write_point(&journal.folder, number, unsplit.next().unwrap_or(point))?;
     }
     writer.finish(&experiment.profile, &experiment.subjects, axes)?;
     Ok(remarks)
@@ -293,7 +298,7 @@ async fn measure(
     axes: &[Axis],
     parts: &mut [Part],
 ) -> anyhow::Result<()> {
-    let mut schedule = first_schedule(engine.experiment, axes, parts);
+    let mut schedule = first_schedule(engine.experiment, axes, parts)?;
     Box::pin(engine.run_stage(parts, &mut *schedule)).await?;
     for index in 0..parts.len() {
         let is_over = engine.is_over(parts);
@@ -304,19 +309,26 @@ async fn measure(
 
 /// Chooses the schedule of a run's first stage: a capacity search, rounds (each gives every subject one trial), or
 /// rounds with climbs (trials that step through rising rates to measure a curve) between them.
-fn first_schedule(experiment: &Experiment, axes: &[Axis], parts: &[Part]) -> Box<dyn Schedule> {
+fn first_schedule(
+    experiment: &Experiment,
+    axes: &[Axis],
+    parts: &[Part],
+) -> anyhow::Result<Box<dyn Schedule>> {
     if let Task::Capacity(task) = &experiment.task {
-        return Box::new(Searches::new(task.clone(), None));
+        if experiment.profile.workloads.is_empty() {
+            return Ok(Box::new(Searches::new(task.clone(), None)));
+        }
+        return Ok(Box::new(ScaledSearch::new(task, workloads::shares(&experiment.profile)?)));
     }
     let labels = parts.iter().map(|part| sweep::label(axes, &part.point.values)).collect();
     let rounds = Rounds::new(&experiment.profile, &experiment.gates, labels);
     let point = &parts[0].point;
-    match &point.curve {
+    Ok(match &point.curve {
         Some(curve) => {
             Box::new(Climbs::new(curve.clone(), rounds, point.wants_all_rounds(&experiment.gates)))
         }
         None => Box::new(rounds),
-    }
+    })
 }
 
 /// Judges each part and draws its report. Without a `sweep`, it returns the report of the only part. With one, it adds

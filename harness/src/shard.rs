@@ -93,6 +93,11 @@ impl ShardSpec {
         }
     }
 
+    /// Whether a runner's coordinator keeps it in step with others: further `shards`, or those of other workloads.
+    pub(crate) fn takes_orders(&self, shards: u16) -> bool {
+        shards > 1 || self.profile.among.is_some()
+    }
+
     /// Keeps the load within the limits of the subject's servers of the `given` kinds, unless the user allows harm.
     pub(crate) fn guard(&mut self, request: &SubjectRequest, given: &[Server]) {
         if !Deployment::allows_harm(request) {

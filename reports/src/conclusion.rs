@@ -46,6 +46,7 @@ pub mod undecided;
 mod upgrade;
 mod user_limits;
 mod warnings;
+pub(crate) mod workloads;
 
 pub(crate) use capacity::held_far_above;
 pub(crate) use caveats::{Caveat, QUIET, is_routine, place, undecided_caveat};

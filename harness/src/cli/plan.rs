@@ -52,6 +52,12 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let mut profile = Profile::load(self.profile.as_deref().unwrap_or("steady"), warn)?;
+        if !profile.workloads.is_empty() {
+            return Err(Usage::new(
+                "a plan has one [workload]; make a plan for each, or use `queuebench run`",
+            )
+            .into());
+        }
         // Shards start no servers, so the default load is the one for servers of others.
         let modest_rate = Rate::per_second(modest_load::RATE_PER_S);
         let is_modest = self.profile.is_none() && self.rate.is_none();

@@ -115,6 +115,10 @@ impl Load {
         request.load.unassign(MAX_ATTEMPTS);
         request.load.unassign(BACKOFF);
         let experiment = request.resolve(Remarks::IGNORED)?;
+        anyhow::ensure!(
+            experiment.profile.workloads.is_empty(),
+            "a bench has one figure for a system, and this profile has [workloads]; run it as a test"
+        );
         let load = test.plain_name();
         let mut benches = Vec::new();
         for subject in &experiment.subjects {

@@ -160,7 +160,7 @@ impl Report {
         &self.folder
     }
 
-    /// All systems. A sweep has each of them once for every point.
+    /// All systems. A sweep has each of them once for every point, and a profile with `[workloads]` once for each of them.
     pub fn subjects(&self) -> &[SubjectReport] {
         &self.subjects
     }
@@ -168,6 +168,12 @@ impl Report {
     /// The system of this name; in a sweep, at the first point.
     pub fn subject(&self, name: &str) -> Option<&SubjectReport> {
         self.subjects.iter().find(|subject| subject.name == name)
+    }
+
+    /// One of a profile's `[workloads]` on the system of this name; in a sweep, at the first point.
+    pub fn workload(&self, system: &str, workload: &str) -> Option<&SubjectReport> {
+        let mut of_system = self.subjects.iter().filter(|subject| subject.name == system);
+        of_system.find(|subject| subject.point.last().is_some_and(|name| name == workload))
     }
 }
 

@@ -21,7 +21,7 @@ use queuebench_reports::run::Run;
 pub struct SubjectReport {
     /// As in [`LoadTest::backends`](crate::LoadTest::backends) or in the profile.
     pub name: String,
-    /// In a sweep: the value of each swept key.
+    /// In a sweep: the value of each swept key. With `[workloads]`, the name of one comes last.
     pub point: Vec<String>,
     /// The median latency.
     pub p50: Option<Duration>,

@@ -33,6 +33,7 @@ pub(crate) mod follow_up;
 pub(crate) mod journal;
 mod report;
 pub(crate) mod schedule;
+mod workloads;
 
 pub(crate) use any_testbed::AnyTestbed;
 use journal::Journal;
@@ -99,6 +100,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             // Usually all benchmarks form one batch, and this loop runs once.
             let batch_size = if is_one_at_a_time { 1 } else { benchmarks.len() };
             let ready = self.admit(benchmarks.drain(..batch_size).collect(), parts).await?;
+            let ready = workloads::join(ready, parts, &self.experiment.require, self.testbed.ui());
             if self.is_over(parts) {
                 break;
             }
@@ -164,7 +166,10 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     /// cores that dozens of idle servers would take.
     fn runs_one_at_a_time(&self) -> bool {
         let Experiment { task, profile, .. } = self.experiment;
-        matches!(task, Task::Rounds) && profile.trials == 1 && profile.breaks_disks()
+        matches!(task, Task::Rounds)
+            && profile.trials == 1
+            && profile.breaks_disks()
+            && profile.workloads.is_empty()
     }
 
     /// Whether the run calibrates before the servers start, while the machine is idle. A run without a warm-up
@@ -227,6 +232,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     profile: point.profile.clone(),
                     warm_up: WarmUpPlan::from_profile(&point.profile, is_on_budget),
                     output: Rc::clone(&journal.output),
+                    beside: Vec::new(),
                 });
             }
         }
@@ -281,6 +287,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     /// heaviest load, and servers that several points share are warmed up only once.
     async fn warm_up(&mut self, benchmarks: &[Benchmark], parts: &mut [Part]) {
         for benchmark in benchmarks.chunk_by(|a, b| a.point == b.point).rev().flatten() {
+            // Of several workloads, the one with the most messages warms a server soonest.
+            let benchmark = workloads::busiest(benchmark);
             if let Some(warm_up) = Box::pin(self.testbed.warm_up(benchmark)).await {
                 parts[benchmark.point].journal.add_warm_up(&benchmark.request.name, warm_up);
             }
@@ -342,8 +350,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                 }
                 Step::RunTrial(order) => {
                     let benchmark = &benchmarks[order.benchmark];
-                    let journal = &mut parts[benchmark.point].journal;
-                    self.run_ordered_trial(&order, benchmark, schedule, journal, servers_built_at).await?;
+                    self.run_ordered_trial(&order, benchmark, schedule, parts, servers_built_at).await?;
                 }
             }
         }
@@ -356,7 +363,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         order: &TrialOrder,
         benchmark: &Benchmark,
         schedule: &mut dyn Schedule,
-        journal: &mut Journal,
+        parts: &mut [Part],
         servers_built_at: Instant,
     ) -> anyhow::Result<()> {
         let name = &benchmark.request.name;
@@ -367,25 +374,44 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         let bar = open_bar(self.testbed.ui(), name, order, self.trials_begun, servers_built_at);
         let params = self.trial_params(order)?;
         let result = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await;
-        self.record_broken_passes(benchmark, journal);
-        let Some(mut result) = result else {
+        self.record_broken_passes(benchmark, &mut parts[benchmark.point].journal);
+        let Some(result) = result else {
             bar.end(INTERRUPTED);
             return Ok(());
         };
 
-        if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
-            // Add what the shards could not know, before the schedule judges the trial.
-            journal.complete_trial(name, finished);
+        let mut results = result.by_workload(1 + benchmark.beside.len());
+        for (own, result) in benchmark.with_those_beside().zip(&mut results) {
+            if let TrialResult::Interrupted(finished) = result {
+                finished.result.trial.cut_short = Some(INTERRUPTED.to_owned());
+            }
+            if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = result {
+                // Add what the shards could not know, before the schedule judges the trial.
+                parts[own.point].journal.complete_trial(name, finished);
+            }
         }
         if self.testbed.is_at_fixed_limit() {
             schedule.give_up(order.benchmark);
         }
-        let Decision { keep, line_for_user } =
-            schedule.take_result(benchmark, order, &result, &mut journal.record);
-        close_bar(&bar, &result, line_for_user.as_deref(), &journal.record);
-        journal.add_trial(name, &order.purpose, result, keep);
-        self.save(journal)?;
-        self.show_results(journal);
+        let records = benchmark.with_those_beside().map(|own| &parts[own.point].journal.record);
+        schedule.see_workloads(benchmark, order, &Vec::from_iter(results.iter().zip(records)));
+        for (own, result) in benchmark.with_those_beside().zip(results) {
+            let journal = &mut parts[own.point].journal;
+            let Decision { keep, line_for_user } =
+                schedule.take_result(own, order, &result, &mut journal.record);
+            let of_workload = own.profile.among.as_ref().map(|among| bar.of_workload(&among.name));
+            close_bar(
+                of_workload.as_ref().unwrap_or(&bar),
+                &result,
+                line_for_user.as_deref(),
+                &journal.record,
+            );
+            journal.add_trial(name, &order.purpose, result, keep);
+            self.save(journal)?;
+        }
+        if benchmark.profile.among.is_none() {
+            self.show_results(&parts[benchmark.point].journal);
+        }
         Ok(())
     }
 
@@ -402,7 +428,14 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             Purpose::Climb { .. } | Purpose::Probe { .. } | Purpose::Hold { .. } => 0,
         };
         let position = order.position.try_into()?;
-        Ok(TrialParams { label, index, position, is_warm_up: false, profile: &order.profile })
+        Ok(TrialParams {
+            label,
+            index,
+            position,
+            is_warm_up: false,
+            profile: &order.profile,
+            beside: &order.beside,
+        })
     }
 
     /// Puts the results so far into the terminal's table, unless the last update was too recent. Call it only between
@@ -425,7 +458,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         params: &TrialParams<'_>,
         bar: &TrialBar,
     ) -> Option<TrialResult> {
-        let mut result = if needs_fresh_servers {
+        let result = if needs_fresh_servers {
             self.testbed.discard_servers(benchmark).await;
             // Fresh servers warm up with the load that they will get.
             let with_this_load = Benchmark { profile: params.profile.clone(), ..benchmark.clone() };
@@ -433,12 +466,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         } else {
             self.testbed.trial(benchmark, params, bar).await
         };
-        match &mut result {
-            TrialResult::Failed(_) if needs_fresh_servers && self.testbed.is_stopped() => return None,
-            TrialResult::Interrupted(finished) => {
-                finished.result.trial.cut_short = Some(INTERRUPTED.to_owned());
-            }
-            _ => {}
+        if matches!(result, TrialResult::Failed(_)) && needs_fresh_servers && self.testbed.is_stopped() {
+            return None;
         }
         Some(result)
     }

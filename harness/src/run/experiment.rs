@@ -14,7 +14,7 @@
 //! | `load` `caller` | Say what the user changes in the profile. |
 //! | `probe` `curve` `workers` `point` | Describe a point, which is one complete load, and the loads that follow from it. |
 //! | `systems` `faults` `platform` `checks` `standard` `modest_load` | Fit a load to its subjects, and refuse one that cannot run. |
-//! | `builder` `set` `sweep` `question` `input_hashes` | Build the points, and add what is asked about each. |
+//! | `builder` `set` `sweep` `question` `workloads` `input_hashes` | Build the points, and add what is asked about each. |
 //! | `folder_profile` | Writes the profile that repeats a run. |
 //! | `draft` `compare` `pipeline` `capacity` `service` | Choose the subjects and the profile, for each kind of run. |
 //! | `resolved` `isolation` `programs` `forecast` `preview` `machines` | Describe the experiment, and say what it needs. |
@@ -69,6 +69,7 @@ pub(crate) mod targets;
 mod tests;
 mod usage;
 mod workers;
+pub(crate) mod workloads;
 
 pub(crate) use command_line::quoted;
 pub(crate) use gates::Gates;

@@ -289,7 +289,11 @@ impl Testbed {
         // If the load was ended because the disk or the memory ran short, stopping the servers frees that space.
         let filled_machine = self.servers.reserves.take_reached().is_some();
         let keeps_servers = match &finished {
-            Ok(finished) => !filled_machine && self.left_servers_sound(request, params.profile, finished),
+            Ok(first) => {
+                let mut all = std::iter::once(first).chain(&first.beside);
+                !filled_machine
+                    && all.all(|finished| self.left_servers_sound(request, params.profile, finished))
+            }
             Err(_) => false,
         };
         if !keeps_servers {

@@ -20,4 +20,5 @@ mod shard_handle;
 pub(crate) mod shards;
 mod thread;
 pub(crate) mod timeline;
+pub(crate) mod together;
 mod upgrade;

@@ -323,7 +323,16 @@ impl TrialBar {
         self.end_with(line, Ui::say_routine);
     }
 
-    fn end_with(&self, line: &str, say: fn(&Ui, &str)) {
+    /// Removes the bar, and returns one that only prints the final line of one of the trial's workloads.
+    pub(crate) fn of_workload(&self, name: &str) -> Self {
+        self.remove();
+        let of_workload =
+            Self { label: format!("{}, {name}", self.label), hidden: self.hidden, ..self.ui.hidden() };
+        of_workload.state.lock().remarks = std::mem::take(&mut self.state.lock().remarks);
+        of_workload
+    }
+
+    fn remove(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
@@ -333,6 +342,10 @@ impl TrialBar {
         if self.has_row {
             self.ui.change_table(|table| table.activity = None);
         }
+    }
+
+    fn end_with(&self, line: &str, say: fn(&Ui, &str)) {
+        self.remove();
         if !self.hidden {
             let remarks = std::mem::take(&mut self.state.lock().remarks).join("; ");
             let remarks = if remarks.is_empty() { remarks } else { format!(" ({remarks})") };

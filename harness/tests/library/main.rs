@@ -93,6 +93,20 @@ async fn a_sweep_has_each_subject_at_each_point() {
 }
 
 #[tokio::test]
+async fn a_handler_gets_the_messages_of_every_workload() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("two.toml");
+    let profile = "name = 'two'\ntrials = 1\nworkloads.small.payload = '100B'\nworkloads.large.payload = '2KiB'\n\
+                   phase = [{ name = 'a', model = 'open', rates = { small = '80/s', large = '20/s' }, duration = '500ms' }]";
+    std::fs::write(&path, profile).unwrap();
+    let test = beside("workloads").backends(["memory"]).profile(path).gate("*.*.small.p50 < 10s");
+    let report = test.handler(async |_| Ok::<_, String>(())).run().await.unwrap();
+    report.assert_passed();
+    let received = ["small", "large"].map(|name| report.workload("memory", name).map(|it| it.received));
+    assert_eq!(received, [Some(40), Some(10)]);
+}
+
+#[tokio::test]
 async fn a_search_without_a_rate_fails() {
     let (test, _folder) = short("capacity", PAYLOAD);
     let search = test.capacity("100/s", "200/s").duration("200ms").flags(["--limit", "1s"]);

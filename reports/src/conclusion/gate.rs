@@ -7,6 +7,7 @@
 //! - `*.steady.throughput_per_s >= 2000`
 //! - `*.steady.error_share < 1%`
 //! - `*.sale.kept_up == 1`
+//! - `*.*.payments.p99 < 50ms` (of one of several workloads)
 //! - `lag < 100`
 //! - `*.delivery.lost == 0` (the ledger over all trials of all stages)
 //! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
@@ -112,6 +113,37 @@ impl Gate {
         Err(GateError::MatchesNothing { gate: self.text.clone(), subjects, phases })
     }
 
+    /// Returns the gate as it applies to the workload `own`, which is one of `all`: without that name. Returns `None` if it
+    /// names another workload.
+    pub fn for_workload(&self, own: &str, all: &[&str]) -> Option<Self> {
+        let mut gate = self.clone();
+        let (Target::Delivery(pattern, _) | Target::Phase(pattern, _) | Target::KeptUp(pattern)) =
+            &mut gate.target;
+        if let Some((rest, last)) = pattern.rsplit_once('.')
+            && all.contains(&last)
+        {
+            if last != own {
+                return None;
+            }
+            *pattern = rest.to_owned();
+        }
+        Some(gate)
+    }
+
+    /// Whether it says nothing about this run of one workload: it names another, or only phases in which this one is idle.
+    fn is_for_other_workloads(&self, run: &Run) -> bool {
+        let Some(own) = run.profile.workload_name() else { return false };
+        let Some(gate) = self.for_workload(own, &run.profile.workload_names()) else { return true };
+        let subjects = Vec::from_iter(run.subjects.iter().map(|subject| subject.name.as_str()));
+        let measured = run.profile.phases.iter().filter(|phase| phase.is_measured);
+        let (idle, sending): (Vec<_>, Vec<_>) =
+            measured.map(|phase| phase.name.as_str()).partition(|phase| run.only_consumes_in(phase));
+        let names_it = gate.target != self.target;
+        !names_it
+            && gate.check_names(&subjects, &sending).is_err()
+            && gate.check_names(&subjects, &idle).is_ok()
+    }
+
     /// Whether it compares with a baseline.
     pub fn needs_baseline(&self) -> bool {
         matches!(self.limit, Limit::Baseline(_))
@@ -209,6 +241,12 @@ impl Gate {
 
     /// The subjects and phases that it means. A count of the ledger has the phase `delivery`.
     fn places<'r>(&self, run: &'r Run) -> Result<Vec<(&'r Subject, String)>, GateError> {
+        let own = run.profile.workload_name();
+        let of_workload = own.and_then(|own| self.for_workload(own, &run.profile.workload_names()));
+        of_workload.as_ref().unwrap_or(self).places_by_name(run)
+    }
+
+    fn places_by_name<'r>(&self, run: &'r Run) -> Result<Vec<(&'r Subject, String)>, GateError> {
         let mut phases = run.measured_phases();
         if phases.is_empty() {
             let planned = run.profile.phases.iter().filter(|phase| phase.is_measured);

@@ -1,7 +1,7 @@
 //! A sweep: one load, measured at every combination of the values of one or two keys.
 //!
 //! Each combination is a *point*, and is stored as a complete run in `points/N`. `sweep.json` lists the keys and their
-//! values. The sweep's own record has the machine, the command and the verdicts, and no subjects.
+//! values. The workloads of a profile, which run at the same time, are stored as the last key. The sweep's own record has the machine, the command and the verdicts, and no subjects.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     conclusion::{
         Concluded, Conclusion, Difference, LoadOutcome, Objective, Shown, SubjectConclusion,
-        statistics::median,
+        statistics::median, workloads::p99_of,
     },
     record::{
         self,
@@ -36,6 +36,13 @@ pub struct Axis {
     pub values: Vec<String>,
     /// The values as numbers, if all are quantities.
     pub numbers: Option<Vec<f64>>,
+}
+
+impl Axis {
+    /// The axis of a profile's workloads.
+    pub fn of_workloads(names: Vec<String>) -> Self {
+        Self { key: "workload".to_owned(), values: names, numbers: None }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -280,6 +287,9 @@ impl Sweep {
 
     /// What the answer ranks by. All points share it, so that a line shows one thing.
     pub(crate) fn ranked(&self) -> Vec<Measure> {
+        if self.has_workloads() {
+            return self.latencies_of_workloads();
+        }
         let events = self.each().flat_map(|run| run.ranking_metrics().0);
         let rate =
             self.each().find_map(|run| run.throughput_phase().map(|phase| (run.rate_metric(&phase), phase)));
@@ -290,6 +300,28 @@ impl Sweep {
         self.measured(
             events.chain(rate).chain(latency.map(|(run, phase)| (run.latency_metric(&phase), phase))),
         )
+    }
+
+    /// A workload may be idle in the phase that matters for another, so every phase is shown.
+    fn latencies_of_workloads(&self) -> Vec<Measure> {
+        let mut wanted = Vec::new();
+        for phase in self.each().map(Concluded::measured_phases).max_by_key(Vec::len).unwrap_or_default() {
+            wanted.extend(self.each().map(|run| (run.latency_metric(&phase), phase.clone())));
+        }
+        // An idle workload has no end-to-end latency, and so names the response time.
+        let is_idle_only = |(metric, phase): &(Metric, String)| {
+            self.each().all(|run| run.latency_metric(phase) != *metric || run.run.only_consumes_in(phase))
+        };
+        wanted.retain(|wanted| !is_idle_only(wanted));
+        // The tables have the figures that the answer quotes.
+        if self.is_of_workloads()
+            && self.interferences().iter().any(|found| found.metric.quantile() == Some(0.99))
+        {
+            for (metric, _) in &mut wanted {
+                *metric = p99_of(*metric);
+            }
+        }
+        self.measured(wanted.into_iter())
     }
 
     /// What the summaries show: the objective's metrics and the ranked ones.

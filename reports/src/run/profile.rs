@@ -127,6 +127,16 @@ impl Work {
 }
 
 impl Profile {
+    /// Its name, if it is one of several workloads that ran at the same time.
+    pub fn workload_name(&self) -> Option<&str> {
+        self.as_written["among"]["name"].as_str()
+    }
+
+    /// The names of all those workloads.
+    pub(crate) fn workload_names(&self) -> Vec<&str> {
+        self.as_written["among"]["all"].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+
     /// The payload of a phase as it is written: its own, or else that of the workload.
     pub(crate) fn payload_in(&self, phase: &str) -> &Value {
         let planned = self.phases.iter().find(|planned| planned.name == phase);

@@ -32,6 +32,7 @@ mod rate;
 mod replay;
 mod scaling;
 mod violation;
+mod workload;
 
 pub(super) use capacity::table_of_search;
 pub(super) use latency::{percentile_points, rarest};
@@ -93,6 +94,20 @@ pub(super) fn of_stage(run: &Concluded, palette: &Palette) -> Option<Section> {
     let sections = Sections { run, histograms, palette, groups: run.groups() };
     let over_time = || sections.lag().or_else(|| sections.events()).or_else(|| sections.over_time());
     sections.capacity().or_else(over_time)
+}
+
+/// Two charts for each of the workloads that ran at the same time. All have one time axis.
+pub(super) fn of_workloads(runs: &[&Concluded], palette: &Palette) -> Vec<Chart> {
+    let histograms = &Histograms::default();
+    let each =
+        Vec::from_iter(runs.iter().map(|run| Sections { run, histograms, palette, groups: run.groups() }));
+    let end_s = each.iter().map(Sections::end_of_workload_s).fold(0.0, f64::max);
+    let mut charts = Vec::new();
+    for (number, sections) in (1..).zip(&each) {
+        let name = sections.run.profile.workload_name().unwrap_or_default();
+        charts.extend(sections.workload(name, &format!("chart-workload-{number}"), end_s));
+    }
+    charts
 }
 
 fn p95_metric(is_end_to_end: bool) -> Metric {

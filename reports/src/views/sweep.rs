@@ -9,7 +9,7 @@ use queuebench_outputs::{
     summary::SummaryTable,
 };
 
-use super::{again::Again, curve, limits, page, stages};
+use super::{again::Again, curve, limits, page, sections, stages};
 use crate::{
     conclusion::sweep::{self, Measure, Point, Slice, Sweep},
     record::folder::REPORT_FILE,
@@ -29,9 +29,17 @@ const LOG_SPAN: f64 = 8.0;
 pub(crate) fn context(sweep: &Sweep) -> Value {
     let whole = &sweep.whole;
     let palette = Palette::for_runs(sweep.each());
-    let trials = sweep.each().flat_map(|run| run.trials()).count();
+    let is_of_workloads = sweep.is_of_workloads();
+    // A trial has all workloads.
+    let at_once = sweep.each().map(|run| run.profile.workload_names().len()).fold(1, usize::max);
+    let trials = sweep.each().flat_map(|run| run.trials()).count() / at_once;
+    let heading = if is_of_workloads {
+        format!("{} at the same time", and(&sweep.axes[0].values))
+    } else {
+        format!("A sweep over {}", and(&Vec::from_iter(sweep.axes.iter().map(|axis| axis.key.as_str()))))
+    };
     let meta = [
-        plural(sweep.points.len(), "point"),
+        plural(sweep.points.len(), if is_of_workloads { "workload" } else { "point" }),
         plural(trials, "interleaved trial") + " in all",
         plural(whole.environment.cores as usize, "core"),
         when(&whole.started_at),
@@ -58,19 +66,20 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
     });
     let (mut drawn, mut secondary) = (sweep.leading(), sweep.secondary());
     // Charts stand in pairs, and the tail fills a free place.
-    if drawn.len() * sweep.slices().count() % 2 == 1 && !secondary.is_empty() {
+    if !is_of_workloads && drawn.len() * sweep.slices().count() % 2 == 1 && !secondary.is_empty() {
         let is_tail = |it: &Measure| matches!(it.metric, Metric::EndToEndP99 | Metric::ResponseP99);
         drawn.push(secondary.remove(secondary.iter().position(is_tail).unwrap_or(0)));
     }
     context! {
         title => format!("{} · queuebench", sweep.name()),
-        heading => format!("A sweep over {}", and(&Vec::from_iter(sweep.axes.iter().map(|axis| axis.key.as_str())))),
+        heading,
+        is_of_workloads,
         crumbs => format!("queuebench · {}", sweep.name()),
         meta => Serde(meta),
         summary => Serde(sweep.summary()),
         verdicts => Serde(Vec::from_iter(sweep.verdict_tables().map(|(title, table)| plain_table(title, table)))),
         curves => Serde(curve_charts(sweep)),
-        leading => Serde(charts(sweep, &drawn, "sweep")),
+        leading => Serde(if is_of_workloads { over_time(sweep) } else { charts(sweep, &drawn, "sweep") }),
         table => points::table(sweep, &columns, &palette),
         again => Serde(Again::of_sweep(sweep)),
         secondary => Serde(charts(sweep, &secondary, "more")),
@@ -91,7 +100,15 @@ fn survives(sweep: &Sweep, name: &str) -> String {
     and(&Vec::from_iter(all.iter().map(with_places)))
 }
 
+/// Each workload's latency and rate.
+fn over_time(sweep: &Sweep) -> Vec<Chart> {
+    sections::of_workloads(&Vec::from_iter(sweep.each()), &Palette::for_runs(sweep.each()))
+}
+
 pub(crate) fn leading_charts(sweep: &Sweep) -> Vec<Chart> {
+    if sweep.is_of_workloads() {
+        return over_time(sweep);
+    }
     curve_charts(sweep).into_iter().chain(charts(sweep, &sweep.leading(), "sweep")).collect()
 }
 

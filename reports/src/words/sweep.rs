@@ -21,6 +21,7 @@ pub(crate) mod caveats;
 mod changes;
 mod load;
 mod summary;
+mod workloads;
 
 /// What a sentence is about, the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,6 +91,12 @@ impl Sweep {
             return Vec::new();
         }
         let mut all = self.objectives();
+        if self.is_of_workloads() {
+            let sentences = all.into_iter().map(|(_, text)| text).chain(self.workload_sentences());
+            let mut lines = Vec::from_iter(sentences.map(Line::from));
+            let said = fill(reply, lines.clone());
+            return lines.split_off(said);
+        }
         all.extend(self.limits());
         for measure in self.ranked() {
             for slice in self.slices() {
@@ -325,6 +332,14 @@ impl Sweep {
 
     /// Names the points that meet a condition, like `at consumers = 4 to 16`; `None` if none does.
     pub(crate) fn places(&self, is_meant: impl Fn(&Point) -> bool) -> Option<String> {
+        if self.is_of_workloads() {
+            let meant = self.points.iter().filter(|point| is_meant(point));
+            return match &Vec::from_iter(meant.map(|point| point.values[0].as_str()))[..] {
+                [] => None,
+                all if all.len() == self.points.len() => Some("in every workload".to_owned()),
+                some => Some(format!("in {}", and(some))),
+            };
+        }
         if self.points.iter().all(&is_meant) {
             return Some("at every point".to_owned());
         }
@@ -403,6 +418,7 @@ impl Sweep {
             })
         };
         match distinct(&loads)[..] {
+            _ if self.has_workloads() => format!("{noun} in {phase}"),
             [load] if is_shared(load) => format!("{noun} {load} in {phase}"),
             [load] => format!("{noun} {load}"),
             _ if self.each().all(|run| run.measured_phases().len() < 2) => noun,

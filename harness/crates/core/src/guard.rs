@@ -30,13 +30,16 @@ const OBSERVERS: u64 = 2;
 
 /// Returns the queue through which a subject's load reaches its servers, and what the load of `shards` shards asks of each
 /// of them. Returns `None` for a subject without a built-in queue client.
+///
+/// One of several workloads asks as if all were like it. Each is checked, so the largest covers their sum.
 pub fn demand<'a>(
     client: &'a ClientSettings,
     profile: &Profile,
     shards: u16,
 ) -> Option<(&'a QueueConfig, Demand)> {
     let size = ShardSize::from_profile(profile);
-    let shards = u64::from(shards.max(1));
+    let workloads = u64::from(profile.workloads_at_once());
+    let shards = u64::from(shards.max(1)) * workloads;
     let of_clients = Demand {
         open_topics: u64::from(size.topics) * shards,
         producers: u64::from(size.producers) * shards,
@@ -52,11 +55,11 @@ pub fn demand<'a>(
             let demand = Demand {
                 producers: of_clients.producers + further_producers,
                 consumers,
-                new_topics: size.topics.into(),
-                new_groups: u64::from(size.topics) * u64::from(workload.reading_groups()),
-                sent_bytes: profile.most_kept_bytes(true),
-                backlog_bytes: profile.most_kept_bytes(false),
-                fetch_bytes: first_fetch_bytes(profile),
+                new_topics: u64::from(size.topics) * workloads,
+                new_groups: u64::from(size.topics) * u64::from(workload.reading_groups()) * workloads,
+                sent_bytes: profile.most_kept_bytes(true).saturating_mul(workloads),
+                backlog_bytes: profile.most_kept_bytes(false).saturating_mul(workloads),
+                fetch_bytes: first_fetch_bytes(profile).saturating_mul(workloads),
                 ..of_clients
             };
             Some((queue, demand))
@@ -104,7 +107,7 @@ pub struct Guard {
     allowance: Arc<Allowance>,
     /// The servers that show how near they are to a limit in bytes.
     servers: Vec<Watched>,
-    /// A server's room is divided by this. Each shard gets its part, and each group may get a copy of a message.
+    /// A server's room is divided by this. Each shard of each workload gets its part, and each group may get a copy of a message.
     shares: u64,
     fetch_bytes: u64,
 }
@@ -134,7 +137,9 @@ impl Guard {
         let mut guard = Self {
             allowance: Arc::clone(&spec.allowance),
             servers: Vec::new(),
-            shares: u64::from(spec.shard.of) * u64::from(profile.workload.reading_groups().max(1)),
+            shares: u64::from(spec.shard.of)
+                * u64::from(profile.workloads_at_once())
+                * u64::from(profile.workload.reading_groups().max(1)),
             fetch_bytes: first_fetch_bytes(profile),
         };
         let Some((queue, demand)) = demand(client, profile, spec.shard.of) else { return Ok(guard) };
@@ -145,7 +150,9 @@ impl Guard {
         // The plan of a ramp or of an extended load has bytes that may never be sent.
         let demand = Demand { sent_bytes: 0, backlog_bytes: 0, ..demand };
         // A pipeline's processors have connected already, so a reading counts them.
-        let is_first = is_first && !matches!(client, ClientSettings::Pipeline { .. });
+        // So may the clients of another workload.
+        let is_first =
+            is_first && !matches!(client, ClientSettings::Pipeline { .. }) && profile.among.is_none();
         for server in limits::open(queue, backends, Gauged::ShowingUse).await? {
             let reading = server.read().await?;
             // A reading that lags may still count the clients of the trial before.

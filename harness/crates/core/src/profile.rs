@@ -52,6 +52,7 @@ mod trials;
 mod user;
 mod validate;
 mod workload;
+mod workloads;
 
 pub(crate) use behind::BehindWatch;
 pub use consumer::{Consumer, Share, Work};
@@ -77,6 +78,7 @@ pub use series::{Series, SeriesValues};
 pub use trace::{Recording, Trace, TraceFormat, TraceRecord, TraceSource};
 pub use user::{Think, User};
 pub use workload::Workload;
+pub use workloads::Among;
 
 /// A load that can be run, with one field for each key of its TOML file.
 ///
@@ -133,8 +135,19 @@ pub struct Profile {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub await_repeats: bool,
     /// The table `[workload]`: the messages, producers and consumers.
-    #[serde(deserialize_with = "Workload::deserialize_with_one_body")]
+    #[serde(
+        default = "Workload::absent",
+        skip_serializing_if = "Workload::is_absent",
+        deserialize_with = "Workload::deserialize_with_one_body"
+    )]
     pub workload: Workload,
+    /// In place of `[workload]`, the tables `[workloads.NAME]`: up to 16 kinds of traffic that run at the same time. Each has the
+    /// keys of `[workload]`.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub workloads: IndexMap<String, Workload>,
+    /// A run writes this into the record of each of several workloads: its `name`, and those of `all`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub among: Option<Among>,
     /// The table `[consumer]`. Without it, consumers acknowledge each message at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<Consumer>,
@@ -226,6 +239,7 @@ impl Profile {
         let sets_keys = profile.source.has("workload", "keys");
         // A trace that `payload` names by its path alone becomes the table `[workload.trace]`.
         profile.workload.adopt_trace(sets_keys);
+        profile.adopt_traces_of_workloads();
         if profile.workload.message.is_some() {
             // A load on a service defaults to one trial and no keys.
             profile.take_defaults_of_services();
@@ -312,6 +326,11 @@ impl Profile {
     /// In any other load, a message may be received by any shard.
     pub fn shards_follow_own_messages(&self) -> bool {
         self.workload.message.is_some()
+    }
+
+    /// Whether so many `shards` may receive each other's messages, so that none knows alone what is outstanding.
+    pub fn shares_messages_among(&self, shards: u16) -> bool {
+        shards > 1 && !self.shards_follow_own_messages()
     }
 
     /// Returns the largest bound on messages in flight among the phases.

@@ -17,11 +17,13 @@ mod curve;
 mod hold;
 mod probe;
 mod rounds;
+mod scaled_search;
 mod search;
 
 pub(crate) use curve::Climbs;
 pub(crate) use hold::{HoldPlan, Holds, rate_that_lasted};
 pub(crate) use rounds::Rounds;
+pub(crate) use scaled_search::ScaledSearch;
 pub(crate) use search::Searches;
 
 pub(crate) trait Schedule {
@@ -48,6 +50,9 @@ pub(crate) trait Schedule {
     ) -> Decision {
         Decision { keep: Keep::Always, line_for_user: None }
     }
+
+    /// Shows it the results of all workloads of a trial, each with its record, before it takes them one by one.
+    fn see_workloads(&mut self, _benchmark: &Benchmark, _order: &TrialOrder, _all: &[(&TrialResult, &Run)]) {}
 
     /// Says that the benchmark at `index` has failed in a way that the same load would again. A schedule that repeats no
     /// load ignores it.
@@ -84,8 +89,17 @@ pub(crate) struct TrialOrder {
     pub(crate) position: usize,
     pub(crate) purpose: Purpose,
     pub(crate) profile: Profile,
+    /// The load of each workload beside the benchmark's.
+    pub(crate) beside: Vec<Profile>,
     /// Whether earlier trials could change its result, as by the memory that a server took in them.
     pub(crate) needs_fresh_servers: bool,
+}
+
+impl TrialOrder {
+    /// Yields the load of each workload.
+    pub(crate) fn profiles(&self) -> impl Iterator<Item = &Profile> {
+        std::iter::once(&self.profile).chain(&self.beside)
+    }
 }
 
 /// Why a trial runs.

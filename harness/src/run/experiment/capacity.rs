@@ -202,12 +202,12 @@ pub(super) fn say_how_read(objective: &[Slo], remarks: Remarks<'_>) {
 /// this load does not measure.
 pub(super) fn fit(search: &mut CapacityTask, profile: &Profile, remarks: Remarks<'_>) -> Result<(), Usage> {
     // No queue carries more than its workers finish, and the backlog of such a trial would take long to drain.
-    if let Some(limit) = profile.worker_limit_per_s()
+    if let Some(limit) = super::workloads::worker_limit_per_s(profile)?
         && limit < search.bounds.to_per_s
     {
         search.bounds.to_per_s = limit.max(1.0);
         search.bounds.from_per_s = search.bounds.from_per_s.min(search.bounds.to_per_s);
         remarks.say(&format!("the workers finish at most {}, so the search ends there", per_second(limit)));
     }
-    check_metrics(&search.slo, profile)
+    profile.each_workload().iter().try_for_each(|own| check_metrics(&search.slo, own))
 }

@@ -133,7 +133,28 @@ pub(super) fn check_gates(
     let names: Vec<_> = subjects.iter().map(|subject| subject.name.as_str()).collect();
     let phases: Vec<_> =
         profile.phases.iter().filter(|phase| phase.measured).map(|phase| phase.name.as_str()).collect();
-    gates.check_names(&names, &phases).map_err(|error| Usage::new(error.to_string()))
+    if profile.workloads.is_empty() {
+        return gates.check_names(&names, &phases).map_err(|error| Usage::new(error.to_string()));
+    }
+    let all = Vec::from_iter(profile.workloads.keys().map(String::as_str));
+    let each = profile.each_workload();
+    for gate in &gates.gates {
+        let fits = |(name, own): (&&str, &Profile)| {
+            let sending = own.phases.iter().filter(|phase| phase.measured && !phase.only_consumes());
+            let phases = Vec::from_iter(sending.map(|phase| phase.name.as_str()));
+            gate.for_workload(name, &all).is_some_and(|gate| gate.check_names(&names, &phases).is_ok())
+        };
+        if !all.iter().zip(&each).any(fits) {
+            return Err(Usage::new(format!(
+                "gate \"{gate}\" matches nothing that is sent: there are the systems {}, the phases {} and the workloads {}; \
+                 want SYSTEM.PHASE.WORKLOAD.METRIC",
+                names.join(", "),
+                phases.join(", "),
+                all.join(", ")
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a limit that names a figure of consumers, for a load that only publishes.
@@ -162,9 +183,12 @@ pub(crate) fn check_settings(
         for remark in subject.tables_without_effect() {
             remarks.warn(&remark);
         }
-        check_settings_of_subject(profile, subject, longest, &|server| {
-            has_own_address(subject) || is_given(server)
-        })?;
+        let is_external = |server| has_own_address(subject) || is_given(server);
+        for own in profile.each_workload() {
+            // Only a client of the workload with the longest messages has to take them.
+            let longest = if own.among.is_some() { own.check_files()? } else { longest };
+            check_settings_of_subject(&own, subject, longest, &is_external)?;
+        }
     }
     Ok(())
 }

@@ -75,6 +75,23 @@ impl Key {
     /// `[workload]`, in `[consumer]`, in the phases and in the subjects' settings.
     fn in_any_table(path: &[&str], profile: &Profile, subjects: &[SubjectRequest]) -> Result<Self, String> {
         let name = path[0];
+        if let Some(first) = profile.workloads.keys().next() {
+            let key = path.join(".");
+            let example = match name {
+                "workload" => Some(key.replacen("workload", &format!("workloads.{first}"), 1)),
+                "rate" => Some(format!("phase.NAME.rates.{first}")),
+                _ if ProfileSection::Workload.has_key(name) => Some(format!("workloads.{first}.{key}")),
+                _ if ProfileSection::Consumer.has_key(name) => {
+                    Some(format!("workloads.{first}.consumer.{key}"))
+                }
+                _ => None,
+            };
+            if let Some(example) = example {
+                return Err(format!(
+                    "it names no workload of the profile; set or sweep a key like {example}"
+                ));
+            }
+        }
         if ProfileSection::Top.has_key(name) {
             return Ok(Self::new(Place::Profile, path));
         }

@@ -47,6 +47,8 @@ pub(crate) struct Point {
     /// Whether a default like `--partitions` has followed from a swept value. A sweep over a profile would not give this load.
     pub(crate) has_own_defaults: bool,
     pub(crate) objective: Option<Objective>,
+    /// In its place, that of each of several workloads.
+    pub(crate) objectives_of_workloads: Vec<Objective>,
     /// The search for the highest rate at which the objective still holds. Its time limit is that of one subject.
     pub(crate) headroom: Option<CapacityTask>,
     pub(crate) curve: Option<CurveTask>,
@@ -67,6 +69,7 @@ impl Point {
             ignored_keys: Vec::new(),
             has_own_defaults: false,
             objective: None,
+            objectives_of_workloads: Vec::new(),
             headroom: None,
             curve: None,
             holds: Vec::new(),

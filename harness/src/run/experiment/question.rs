@@ -261,7 +261,7 @@ pub(super) fn check_metrics(conditions: &[Slo], profile: &Profile) -> Result<(),
 
 /// Ties the conditions of `--slo` to the phase in which they are judged: the one with the highest constant rate, or
 /// else the one with the highest peak. Returns `None` if there are no conditions.
-fn objective(conditions: &[Slo], profile: &Profile) -> Result<Option<Objective>, Usage> {
+pub(super) fn objective(conditions: &[Slo], profile: &Profile) -> Result<Option<Objective>, Usage> {
     if conditions.is_empty() {
         return Ok(None);
     }

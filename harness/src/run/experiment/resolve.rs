@@ -27,7 +27,7 @@ use super::resolved::{Experiment, Isolation};
 use super::usage::{Remarks, Usage};
 use super::{
     capacity, checks, compare, faults, input_hashes, machines, modest_load, pipeline, platform, programs,
-    repeat, service, set, skips, standard, sweep, systems, targets,
+    repeat, service, set, skips, standard, sweep, systems, targets, workloads,
 };
 
 impl Request {
@@ -79,6 +79,7 @@ impl Request {
         } else {
             sweep::plan(&builder, &self.servers, &set, &base, remarks)?
         };
+        workloads::check_sweep(&profile, &axes, &points)?;
         self.complete_points(&mut points, &axes, &draft, remarks)?;
         let named = skips::named_subjects(&self, &draft, &gates);
         skips::leave_out_or_refuse(&mut points, &named, &self.servers, &draft.task)?;
@@ -310,6 +311,7 @@ impl Request {
             caller.keep_chosen(subjects, gates, profile);
         }
         self.refuse_what_a_sweep_cannot_honour()?;
+        self.refuse_what_workloads_cannot_honour(profile)?;
         service::check_flags(&self.load, self.servers.sources.via, subjects)?;
         // Gives the subjects the values of `--at`, `--allow-harm` and `--replicas`.
         self.servers.apply(profile, subjects)?;
@@ -375,6 +377,23 @@ impl Request {
         })
     }
 
+    fn refuse_what_workloads_cannot_honour(&self, profile: &Profile) -> Result<(), Usage> {
+        Usage::check(|names| {
+            let other = if profile.workloads.is_empty() {
+                return None;
+            } else if self.gates.baseline.is_some() {
+                format!("{}: compare one workload with `report RUN/points/N --baseline`", names.baseline)
+            } else if self.metrics.is_some() {
+                "--metrics, which shows one load at a time".to_owned()
+            } else if self.placement.is_remote() {
+                "--on: run the command on that machine".to_owned()
+            } else {
+                return None;
+            };
+            Some(format!("[workloads] cannot be combined with {other}"))
+        })
+    }
+
     fn point_builder<'a>(
         &'a self,
         profile: &'a Profile,
@@ -418,11 +437,17 @@ impl Request {
         };
         for point in points {
             let label = label(axes, &point.values);
-            questions.ask(point, &label, remarks)?;
+            if point.profile.workloads.is_empty() {
+                questions.ask(point, &label, remarks)?;
+            } else {
+                workloads::ask(&questions, point)?;
+            }
             // This comes after `ask`, because a curve, a search or a soak test would send a service the same ids again.
             service::check_ids(point, task)?;
             if !self.placement.is_remote() {
-                platform::check_open_files(&point.profile, &point.subjects)?;
+                for profile in point.profile.each_workload() {
+                    platform::check_open_files(&profile, &point.subjects)?;
+                }
             }
         }
         Ok(())

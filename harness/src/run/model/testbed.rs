@@ -426,6 +426,7 @@ fn finished(subject: &str, trial: Trial) -> Box<Finished> {
         server_settings: BTreeMap::new(),
     };
     Box::new(Finished {
+        beside: Vec::new(),
         result,
         histograms: Default::default(),
         usage: Default::default(),

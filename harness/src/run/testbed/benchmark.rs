@@ -17,9 +17,16 @@ pub(crate) struct Benchmark {
     pub(crate) profile: Profile,
     pub(crate) warm_up: WarmUpPlan,
     pub(crate) output: Rc<RunOutput>,
+    /// The same subject's other workloads, which run in each of its trials. Only the first workload has them.
+    pub(crate) beside: Vec<Benchmark>,
 }
 
 impl Benchmark {
+    /// Yields itself, and then the other workloads of its trials.
+    pub(crate) fn with_those_beside(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.beside)
+    }
+
     /// Whether its subject delivers messages. Otherwise it answers requests.
     pub(crate) fn has_consumers(&self) -> bool {
         self.request.backend.traits().has_consumers
@@ -42,4 +49,17 @@ pub(crate) enum TrialResult {
     Interrupted(Box<Finished>),
     /// It gave no result, for this reason.
     Failed(String),
+}
+
+impl TrialResult {
+    /// Splits the result of a trial into that of each of its `workloads`.
+    pub(crate) fn by_workload(self, workloads: usize) -> Vec<Self> {
+        let (mut first, kind): (_, fn(Box<Finished>) -> Self) = match self {
+            Self::Whole(first) => (first, Self::Whole),
+            Self::Interrupted(first) => (first, Self::Interrupted),
+            Self::Failed(reason) => return (0..workloads).map(|_| Self::Failed(reason.clone())).collect(),
+        };
+        let others = std::mem::take(&mut first.beside);
+        std::iter::once(first).chain(others.into_iter().map(Box::new)).map(kind).collect()
+    }
 }

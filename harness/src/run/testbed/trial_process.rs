@@ -5,13 +5,14 @@
 //! process. *Companions* are processes that live for one pass: the services of a pipeline, or the nodes of a cluster.
 //! The *meter* measures how much other work on the machine disturbs the pass.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures_util::future::join_all;
 use queuebench_harness::plan::mix;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{Deployment, SubjectRequest};
+use queuebench_harness::subject::{Deployment, SubjectRequest, configure_at};
 use queuebench_model::{Fact, Gauge, Obstacle};
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
@@ -25,9 +26,11 @@ use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::remote::judge_throttling;
+use crate::run::trial::sampler::Device;
 use crate::run::trial::services::TaskWatch;
 use crate::run::trial::shards::{Finished, StoppedAtLimit, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
+use crate::run::trial::together::Together;
 use crate::shard::{ShardOutput, ShardSpec};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
@@ -51,6 +54,8 @@ pub(crate) struct TrialParams<'a> {
     pub(crate) is_warm_up: bool,
     /// The load.
     pub(crate) profile: &'a Profile,
+    /// The load of each workload that runs beside it, in the order of the benchmark's.
+    pub(crate) beside: &'a [Profile],
 }
 
 /// Runs one pass, and notes in its result any server that ended by itself. A load on this machine is ended early if it
@@ -67,8 +72,8 @@ pub(crate) async fn run_pass(
     }
     // With a token of its own, this pass can be ended without stopping the run.
     let stop = testbed.stop.child_token();
-    let queue_name = format!("qb-{}-{}-{}", benchmark.output.short_id, short_name(request), pass.label);
-    let load = Box::pin(run_with_companions(testbed, benchmark, pass, &queue_name, bar, &stop));
+    let queue_name = queue_name(benchmark, pass);
+    let load = Box::pin(run_with_companions(testbed, benchmark, pass, bar, &stop));
     let finished = match testbed.machines {
         Some(_) => load.await,
         None => reserve::guard(&testbed.servers, request, pass.profile, load, &stop, bar).await,
@@ -85,46 +90,89 @@ pub(crate) async fn run_pass(
     aftermath::note_ended_servers(finished, testbed.servers.endpoints(request).running).await
 }
 
-/// Starts the companions that the pass needs, runs its load, and stops the companions again. Of the shards' files, it
-/// keeps only the evidence about faulty messages and a store's history.
+/// The name of the queues or keys that a pass creates on the servers. The record of each workload has an id of its own.
+fn queue_name(benchmark: &Benchmark, pass: &TrialParams<'_>) -> String {
+    format!("qb-{}-{}-{}", benchmark.output.short_id, short_name(&benchmark.request), pass.label)
+}
+
+/// Starts the companions that the pass needs, runs the load of each workload, and stops the companions again. Of the shards'
+/// files, it keeps only the evidence about faulty messages and a store's history.
 async fn run_with_companions(
     testbed: &Testbed,
     benchmark: &Benchmark,
     pass: &TrialParams<'_>,
-    queue_name: &str,
     bar: &TrialBar,
     stop: &CancellationToken,
 ) -> anyhow::Result<Finished> {
     let Benchmark { request, output, .. } = benchmark;
     let file_name = format!("{}-{}", testbed.file_stem(request), pass.label);
     let logs = output.folder.join("logs");
+    let name = queue_name(benchmark, pass);
     let (companions, config) =
-        Companions::start(testbed, request, pass.profile, queue_name, &logs, &file_name, bar).await?;
+        Companions::start(testbed, request, pass.profile, &name, &logs, &file_name, bar).await?;
 
-    let trial_id = trial_id(output, request, &pass.label);
     let seed = load_seed(testbed.seed, pass.index);
-    let mut spec = ShardSpec::new(request, config, pass.profile.clone(), seed, trial_id);
-    spec.guard(request, &external::given_kinds(testbed, request));
-    spec.index = pass.index;
-    spec.position = pass.position;
-    if testbed.machines.is_none() {
-        // Measure the default pacing slack once here, or each shard would measure its own. Load machines do so
-        // themselves.
-        spec.profile.fix_pacing_slack();
+    let mut workloads = vec![Workload::new(testbed, benchmark, pass, pass.profile, config, seed, &file_name)];
+    // Only queues have several workloads, and they have no companions.
+    for ((other, profile), number) in benchmark.beside.iter().zip(pass.beside).zip(1..) {
+        let endpoints = testbed.servers.endpoints(&other.request);
+        let config = configure_at(&other.request, profile, &endpoints, &queue_name(other, pass))?.json;
+        // With one seed, the random arrivals of two workloads would coincide.
+        workloads.push(Workload::new(testbed, other, pass, profile, config, mix(seed, number), &file_name));
     }
-    let shards = pass.profile.shards;
-    let scratch = output.folder.join("shards").join(&file_name);
-    let load = Load { testbed, request, pass, companions: &companions, name: queue_name, shards, bar, stop };
-    let finished = Box::pin(load.run(&mut spec, &scratch)).await;
+    let load =
+        Load { testbed, request, pass, companions: &companions, shards: pass.profile.shards, bar, stop };
+    let finished = Box::pin(load.run(&mut workloads)).await;
 
-    let mut finished = companions.stop(finished).await?;
-    aftermath::keep_evidence(&mut finished, &spec, shards, &output.folder, &file_name);
-    if finished.result.store.is_some() {
-        keep_history(output, &scratch, &file_name)?;
+    let mut first = companions.stop(finished).await?;
+    let mut others = std::mem::take(&mut first.beside);
+    for (finished, workload) in std::iter::once(&mut first).chain(&mut others).zip(&workloads) {
+        let Workload { spec, scratch, output, .. } = workload;
+        aftermath::keep_evidence(finished, spec, pass.profile.shards, &output.folder, &file_name);
+        if finished.result.store.is_some() {
+            keep_history(output, scratch, &file_name)?;
+        }
+        // The shards' results are now in the record and the merged histograms.
+        let _ = std::fs::remove_dir_all(scratch);
     }
-    // The shards' results are now in the record and the merged histograms.
-    let _ = std::fs::remove_dir_all(&scratch);
-    Ok(finished)
+    first.beside = others;
+    Ok(first)
+}
+
+/// One workload of a pass. Most passes have only one.
+struct Workload<'a> {
+    spec: ShardSpec,
+    /// The name of the queues or keys that it creates on the servers.
+    name: String,
+    /// Where its shards write.
+    scratch: PathBuf,
+    output: &'a RunOutput,
+}
+
+impl<'a> Workload<'a> {
+    fn new(
+        testbed: &Testbed,
+        benchmark: &'a Benchmark,
+        pass: &TrialParams<'_>,
+        profile: &Profile,
+        config: serde_json::Value,
+        seed: u64,
+        file_name: &str,
+    ) -> Self {
+        let Benchmark { request, output, .. } = benchmark;
+        let trial_id = trial_id(output, request, &pass.label);
+        let mut spec = ShardSpec::new(request, config, profile.clone(), seed, trial_id);
+        spec.guard(request, &external::given_kinds(testbed, request));
+        spec.index = pass.index;
+        spec.position = pass.position;
+        if testbed.machines.is_none() {
+            // Measure the default pacing slack once here, or each shard would measure its own. Load machines do so
+            // themselves.
+            spec.profile.fix_pacing_slack();
+        }
+        let scratch = output.folder.join("shards").join(file_name);
+        Self { spec, name: queue_name(benchmark, pass), scratch, output }
+    }
 }
 
 /// The load of one pass, once all that it needs is running.
@@ -133,19 +181,58 @@ struct Load<'a> {
     request: &'a SubjectRequest,
     pass: &'a TrialParams<'a>,
     companions: &'a Companions,
-    /// The name of the queues or keys that it creates on the servers.
-    name: &'a str,
     shards: u16,
     bar: &'a TrialBar,
     stop: &'a CancellationToken,
 }
 
+/// What all workloads of a pass share.
+struct Shared<'a> {
+    timeline: Timeline<'a>,
+    extension: Option<LoadExtension>,
+    device: Option<Device>,
+    together: Option<Together>,
+}
+
 impl<'a> Load<'a> {
-    /// Runs the shards, which write to `scratch`, and watches the servers and the machine meanwhile.
-    async fn run(&self, spec: &mut ShardSpec, scratch: &Path) -> anyhow::Result<Finished> {
-        let Self { testbed, request, pass, companions, name, shards, bar, stop } = *self;
+    /// Runs all `workloads` at the same time. Returns the result of the first, which has those of the others.
+    async fn run(&self, workloads: &mut [Workload<'_>]) -> anyhow::Result<Finished> {
+        let Self { testbed, request, pass, stop, .. } = *self;
+        let is_among_others = pass.profile.among.is_some();
+        let together = is_among_others.then(|| Together::new(workloads.len(), stop));
+        let (timeline, extension) = self.plan_faults(workloads).await?;
+        // Measuring how much the idle disk writes takes a second, which is not worth it before a short load.
+        let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
+        let is_wanted = is_long && testbed.machines.is_none() && !is_among_others;
+        let device = testbed.servers.data_device(request, is_wanted).await;
+        let shared = &Shared { timeline, extension, device, together };
+
+        let running = workloads.iter_mut().enumerate().map(|(index, workload)| async move {
+            let finished = Box::pin(self.run_workload(workload, shared, index == 0)).await;
+            if finished.is_err()
+                && let Some(together) = &shared.together
+            {
+                together.stop.cancel();
+            }
+            finished
+        });
+        let mut all = join_all(running).await.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+        let first = all.remove(0);
+        Ok(Finished { beside: all, ..first })
+    }
+
+    /// Runs the shards of one workload, and watches the servers and the machine meanwhile. The workload that `leads` is the
+    /// first or only one.
+    async fn run_workload(
+        &self,
+        workload: &mut Workload<'_>,
+        shared: &Shared<'_>,
+        leads: bool,
+    ) -> anyhow::Result<Finished> {
+        let Self { testbed, request, pass, companions, shards, bar, stop } = *self;
+        let Workload { spec, name, scratch, .. } = workload;
+        let Shared { timeline, extension, device, together } = shared;
         let servers = &testbed.servers;
-        let (timeline, extension) = self.plan_faults(spec).await?;
         let pids = || [servers.pids(request), companions.pids()].concat();
         // Polling the services for their number of tasks costs them a little, so only a soak test (`judge_growth`) does
         // it.
@@ -154,24 +241,23 @@ impl<'a> Load<'a> {
             Some(machines) => Some(machines.prepare(spec, shards, Some((request, name))).await?),
             None => None,
         };
-        // Measuring how much the idle disk writes takes a second, which is not worth it before a short load.
-        let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
-        let device = servers.data_device(request, is_long && remote.is_none()).await;
         let metrics = self.begin_metrics(spec);
         let context = TrialContext {
             bar,
             metrics: metrics.as_ref(),
             pids: &pids,
             tasks: watched.as_ref().map(TaskWatch::count),
-            device,
-            timeline: &timeline,
-            extension,
-            stop,
+            device: device.clone(),
+            timeline,
+            extension: *extension,
+            stop: together.as_ref().map_or(stop, |together| &together.stop),
             remote: remote.as_ref(),
             isolation: testbed.isolation,
             user_code: testbed.user_code.of_trial(&request.name, pass.is_warm_up),
             // If the servers are confined to some cores, the shards get the others.
             cores: Cores::beside(&servers.cores(request)),
+            together: together.as_ref(),
+            leads,
         };
         // This machine's disturbance says nothing about shards on others.
         let meter = if testbed.machines.is_none() {
@@ -198,7 +284,7 @@ impl<'a> Load<'a> {
             }
         }
         self.add_usage(&mut finished, spec);
-        self.add_promise(&mut finished.result, &timeline);
+        self.add_promise(&mut finished.result, timeline);
         Ok(finished)
     }
 
@@ -214,11 +300,11 @@ impl<'a> Load<'a> {
     }
 
     /// Returns the timeline of the faults that the runner will inject, and an extension of the load if those faults may
-    /// outlast it. It also removes from the profile in `spec` the faults that restart a server but cannot hit this
+    /// outlast it. It also removes from the workloads' profiles the faults that restart a server but cannot hit this
     /// subject.
     async fn plan_faults(
         &self,
-        spec: &mut ShardSpec,
+        workloads: &mut [Workload<'_>],
     ) -> anyhow::Result<(Timeline<'a>, Option<LoadExtension>)> {
         let Self { testbed, request, pass, companions, stop, .. } = *self;
         let sets = testbed.servers.breakable_children(request);
@@ -233,14 +319,18 @@ impl<'a> Load<'a> {
         // For a fault that restarts a server, the shards set up a control queue that shows lost data, and may extend
         // the load. Neither is needed if the fault cannot hit this subject.
         faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
-        spec.profile.faults = faults;
-        let extension = LoadExtension::add_to(&mut spec.profile);
+        let mut extension = None;
+        for Workload { spec, .. } in workloads.iter_mut() {
+            spec.profile.faults.clone_from(&faults);
+            extension = LoadExtension::add_to(&mut spec.profile);
+        }
         // An extended load goes on undisturbed for the time `calm` after an upgrade and after the last fault.
         let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
         // Add the faults that are functions in the user's load test.
         timeline.add_own_faults(&pass.profile.faults, &testbed.user_code.faults);
         // A fault that kills a client hits an extra process, the victim, since the trial's own clients must survive.
         if Victim::is_possible(request.backend) {
+            let spec = &workloads[0].spec;
             let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
             timeline.add_client_kills(&pass.profile.faults, &victim);
         }
@@ -256,6 +346,9 @@ impl<'a> Load<'a> {
         }
         name_children(&mut result.trial, self.request);
         usage.fill(&mut result.trial, result.started_ns);
+        if spec.profile.among.is_some() && !spec.embedded {
+            forget_costs(&mut result.trial);
+        }
         usage.list_missing(&mut result.trial, spec.embedded);
         let why_no_disk_writes = result.trial.not_measured.obstacle(Gauge::DiskWrites);
         if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = why_no_disk_writes {
@@ -279,6 +372,20 @@ impl<'a> Load<'a> {
         if timeline.exceeds(result.durability) || has_lossy_failover {
             result.trial.add_fact(Fact::FaultBeyondPromise);
         }
+    }
+}
+
+/// Takes out what a message costs the server, which has worked for other workloads too. Its memory and its cores stay.
+fn forget_costs(trial: &mut queuebench_model::Trial) {
+    let usage = &mut trial.resources.subject;
+    usage.cpu_us_per_message = None;
+    usage.disk_written_bytes = None;
+    usage.network_bytes = None;
+    for phase in &mut trial.phases {
+        phase.cost = queuebench_model::Cost::default();
+    }
+    for gauge in [Gauge::Cpu, Gauge::DiskWrites, Gauge::NetworkBytes] {
+        trial.not_measured.add(gauge, Obstacle::OtherWorkloads);
     }
 }
 
@@ -359,7 +466,7 @@ fn load_seed(of_run: u64, round: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_harness::subject::{Endpoints, configure_at};
+    use queuebench_harness::subject::Endpoints;
 
     use super::*;
 

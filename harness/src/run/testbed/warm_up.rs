@@ -164,6 +164,7 @@ pub(crate) async fn run_passes(
             index: 0,
             position: 0,
             is_warm_up: true,
+            beside: &[],
             profile: match &first_profile {
                 Some(first) if passes == 0 => first,
                 _ => profile,

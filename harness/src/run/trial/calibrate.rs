@@ -205,6 +205,8 @@ async fn measure(
         timeline: &Timeline::default(),
         extension: None,
         stop,
+        together: None,
+        leads: true,
     };
     // This machine's disturbance says nothing about a shard on another.
     let meter = match machines {

@@ -65,7 +65,7 @@ impl ShardProcess {
             .arg(&out)
             // The shard asks the kernel to end it when the runner ends.
             .arg("--with-parent");
-        let is_coordinated = shard.of > 1;
+        let is_coordinated = spec.takes_orders(shard.of);
         if is_coordinated {
             // The shard waits for the runner's orders to begin and to end, so that all shards keep in step.
             command.arg("--conducted");

@@ -13,7 +13,7 @@ use queuebench_harness::profile::{CATCH_UP_MAX, Profile};
 use queuebench_harness::trial::Arrival;
 
 /// How far ahead a segment is announced, so that every shard gets the order in time.
-const LEAD_NS: u64 = 30_000_000;
+pub(super) const LEAD_NS: u64 = 30_000_000;
 
 /// How long partitions may still move after the last consumer has joined. Members notice the second round of a
 /// rebalance at their next heartbeat, after up to 3 s.
@@ -59,7 +59,7 @@ impl ShardCoordinator {
             groups: u64::from(profile.workload.reading_groups()),
             consumes: profile.phases.iter().map(|phase| profile.consumes_in(phase)).collect(),
             has_faults: profile.has_faults(),
-            drain_alone: profile.shards_follow_own_messages(),
+            drain_alone: !profile.shares_messages_among(shards),
             drain_deadline: profile.drain_deadline.0,
             rebalance_wait: Duration::ZERO,
             shards: vec![ShardState::default(); usize::from(shards)],
@@ -75,7 +75,8 @@ impl ShardCoordinator {
     /// count as latency. An unmeasured first phase, a warm-up, covers that time by itself.
     pub(super) fn waiting_for_rebalance(self, profile: &Profile, config: &serde_json::Value) -> Self {
         let rebalances = crate::admission::queue_of(config).is_some_and(|queue| queue.abilities().rebalances);
-        let waits = rebalances && profile.phases.first().is_some_and(|first| first.measured);
+        let waits =
+            rebalances && self.shards.len() > 1 && profile.phases.first().is_some_and(|first| first.measured);
         Self { rebalance_wait: if waits { REBALANCE } else { Duration::ZERO }, ..self }
     }
 

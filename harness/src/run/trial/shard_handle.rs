@@ -39,8 +39,8 @@ impl ShardHandle<'_> {
     pub(super) async fn order(&mut self, order: Order) {
         match self {
             Self::Local(process) => process.send(&Input::Order(order)).await,
-            // A thread is always its trial's sole shard, so no coordinator gives it orders.
-            Self::Thread(_) => {}
+            // A thread that has ended needs no order.
+            Self::Thread(thread) => drop(thread.orders.send(order).await),
             Self::Remote(shard) => shard.order(order),
         }
     }

@@ -18,6 +18,7 @@ use super::extension::LoadExtension;
 use super::remote::RemoteTrial;
 use super::sampler::{Device, TrialUsage};
 use super::timeline::Timeline;
+use super::together::Together;
 use crate::merge::Merged;
 use crate::metrics::TrialMetrics;
 use crate::run::experiment::Isolation;
@@ -32,6 +33,8 @@ pub(crate) struct Finished {
     pub(crate) histograms: Histograms,
     pub(crate) usage: TrialUsage,
     pub(crate) warnings: Vec<String>,
+    /// Those of the trial's other workloads. Only the first has them.
+    pub(crate) beside: Vec<Finished>,
 }
 
 impl Finished {
@@ -66,6 +69,10 @@ pub(crate) struct TrialContext<'a> {
     pub(crate) user_code: UserCode,
     /// The cores of the shards, if the servers have others.
     pub(crate) cores: Option<Cores>,
+    /// Present if other workloads run at the same time.
+    pub(crate) together: Option<&'a Together>,
+    /// Whether these shards have the first or only workload, whose crew injects the faults and shows the progress.
+    pub(crate) leads: bool,
 }
 
 /// Why a trial's processes produced no result.
@@ -115,7 +122,7 @@ pub(crate) async fn run_shards(
         }
     };
     trial_context.timeline.add_to_record(&mut result.trial);
-    let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings };
+    let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings, beside: Vec::new() };
     if let Some(extension) = trial_context.extension {
         extension.add_to_record(&mut finished);
     }

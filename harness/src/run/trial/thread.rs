@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
-use queuebench_harness::event::Update;
+use queuebench_harness::event::{Order, Update};
 use queuebench_harness::plan::Shard;
 use queuebench_harness::profile::LoadEnd;
 use queuebench_harness::user_code::UserCode;
@@ -14,12 +14,13 @@ use super::process::ShardEvent;
 use crate::program::{catch_panic, spawn_main_thread};
 use crate::shard::{self, Coordination, ShardSpec};
 
-/// The only shard of a trial. Nothing can kill a thread, so dropping this only tells it to stop.
+/// The only shard of a workload. Nothing can kill a thread, so dropping this only tells it to stop.
 pub(super) struct ShardThread {
     out: PathBuf,
     ended: oneshot::Receiver<anyhow::Result<()>>,
     stop: CancellationToken,
     pub(super) load_end: LoadEnd,
+    pub(super) orders: mpsc::Sender<Order>,
 }
 
 impl ShardThread {
@@ -32,12 +33,20 @@ impl ShardThread {
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (end, ended) = oneshot::channel();
-        let this =
-            Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end: LoadEnd::default() };
+        // A shard takes each order before it asks for the next.
+        let (orders, ordered) = mpsc::channel(1);
+        let this = Self {
+            out: out.to_owned(),
+            ended,
+            stop: CancellationToken::new(),
+            load_end: LoadEnd::default(),
+            orders,
+        };
         // The channel is unbounded, since a trial must not wait for its runner. It cannot grow far: a trial has a few
         // events a second, and a time limit.
         let (update_sender, mut updates) = mpsc::unbounded_channel();
         let coordination = Coordination {
+            orders: spec.takes_orders(1).then_some(ordered),
             has_runner: true,
             user_code: user_code.clone(),
             load_end: this.load_end.clone(),

@@ -130,6 +130,15 @@ impl Subject {
         trials.map(|(trial, phase)| figures.value(trial, phase, metric)).collect()
     }
 
+    /// The same of the trials that the median counts, without those that have no figure.
+    pub(crate) fn in_counted_trials(&self, phase: &str, metric: Metric) -> Vec<f64> {
+        let figures = Figures::new(&self.run, self.measured());
+        self.measured()
+            .counted(phase)
+            .filter_map(|(trial, phase)| figures.value(trial, phase, metric))
+            .collect()
+    }
+
     pub(crate) fn has_failed(&self, phase: &str, metric: Metric) -> bool {
         self.measured().has_failed(phase, metric)
     }

@@ -209,7 +209,7 @@ fn gravity(trial: &TrialSeries) -> (bool, Option<Fate>) {
 
 /// The end of the load, or of the deliveries that came well after it. The window in which the load ends is only partly
 /// filled, and would look like an outage.
-fn end_of(trial: &TrialSeries) -> f64 {
+pub(super) fn end_of(trial: &TrialSeries) -> f64 {
     let load_s = bounds(trial.phases.iter().map(|phase| phase.end_s)).1;
     let late = trial
         .series

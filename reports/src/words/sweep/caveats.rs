@@ -110,7 +110,9 @@ impl Sweep {
             let places = self.places(|point| points.iter().any(|meant| meant.values == point.values))?;
             // Its figures may hold only there.
             let which = if texts.iter().all(|text| *text == texts[0]) { "" } else { "(the first is shown) " };
-            Some(Caveat { title: format!("{title} {places}"), text: format!("{which}{}", texts[0]) })
+            let is_of_whole_load = self.is_of_workloads() && points.len() >= self.points.len();
+            let title = if is_of_whole_load { title } else { format!("{title} {places}") };
+            Some(Caveat { title, text: format!("{which}{}", texts[0]) })
         });
         all.collect()
     }

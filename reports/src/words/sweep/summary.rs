@@ -75,6 +75,9 @@ impl Sweep {
 
     /// `sweep of consumers × payload · standard`.
     pub(crate) fn name(&self) -> String {
+        if self.is_of_workloads() {
+            return with_name(&self.whole, format!("workloads · {}", self.whole.profile.name));
+        }
         let keys: Vec<_> = self.axes.iter().map(|axis| axis.key.as_str()).collect();
         with_name(&self.whole, format!("sweep of {} · {}", keys.join(" × "), self.whole.profile.name))
     }

@@ -20,6 +20,13 @@ impl SubjectRequest {
 
     /// Why this subject cannot do what the profile asks of its clients; `None` if it can.
     pub fn obstacle(&self, profile: &Profile) -> Option<String> {
+        if !profile.workloads.is_empty() {
+            if !self.backend.traits().has_queue_clients {
+                return Some("[workloads] are for queues, and it is not one".to_owned());
+            }
+            // With only some of them, it would have an easier load than the other subjects.
+            return profile.each_workload().iter().find_map(|own| self.obstacle(own));
+        }
         if let Some(reason) = self.too_many_clients(profile).or_else(|| self.too_many_writes(profile)) {
             return Some(reason);
         }

@@ -25,7 +25,9 @@ impl SubjectRequest {
         // Beside its pool, a client may listen, or publish dead letters.
         let for_client = self.pool_size() + 1;
         let for_queue = clients * for_client + CONNECTIONS_PER_QUEUE;
-        let queues = usize::from(profile.queues()) * usize::from(profile.shards);
+        let queues = usize::from(profile.queues())
+            * usize::from(profile.shards)
+            * usize::from(profile.workloads_at_once());
         needs.connections = needs.connections.max(for_queue.saturating_mul(queues));
         needs.payload_bytes = needs.payload_bytes.max(profile.longest_message());
     }

@@ -112,9 +112,16 @@ impl Profile {
     /// Turns the simulated work off, because a user's handler function does the work. `may_fail` says whether the
     /// handler can fail a job for good, in which case the trial needs a dead-letter queue.
     pub fn use_handler(&mut self, may_fail: bool) {
-        let consumer = self.consumer.get_or_insert_default();
-        consumer.work = Consumer::default().work;
-        consumer.has_failing_handler = may_fail;
+        let mut consumers =
+            Vec::from_iter(self.workloads.values_mut().map(|workload| &mut workload.consumer));
+        if consumers.is_empty() {
+            consumers.push(&mut self.consumer);
+        }
+        for consumer in consumers {
+            let consumer = consumer.get_or_insert_default();
+            consumer.work = Consumer::default().work;
+            consumer.has_failing_handler = may_fail;
+        }
     }
 
     /// Returns the most messages per second that the workers of all shards can finish, counting the consumers that are

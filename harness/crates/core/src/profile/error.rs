@@ -213,7 +213,6 @@ fn what_to_add(message: &str) -> Option<&'static str> {
     let missing_key = message.strip_prefix("missing field `")?.strip_suffix('`')?;
     Some(match missing_key {
         "name" => " (add a line such as `name = \"orders\"`)",
-        "workload" => " (add the table `[workload]`, with a line such as `payload = \"256B\"`)",
         "payload" => " (add a line such as `payload = \"256B\"`)",
         "phase" => " (add a table `[[phase]]`; `queuebench profiles show standard` has examples)",
         "model" => {

@@ -30,6 +30,13 @@ impl Profile {
         &self,
         say: &mut dyn FnMut(&str),
     ) -> Result<(Size, Option<String>), ProfileError> {
+        if !self.workloads.is_empty() {
+            let mut longest = Size(0);
+            for own in self.each_workload() {
+                longest = longest.max(own.check_files_verbose(say)?.0);
+            }
+            return Ok((longest, None));
+        }
         for series in self.phases.iter().filter_map(Phase::series) {
             let summary = series.clone().read()?;
             say(&format!("{}: {summary}", series.path.display()));
@@ -177,27 +184,34 @@ impl Profile {
         let mut of_phases = Vec::new();
         for phase in &mut self.phases {
             of_phases.extend(&mut phase.payload);
-            if let Some(RateShape::Series(series)) = &mut phase.rate {
-                paths.push(&mut series.path);
+            for rate in phase.rate.iter_mut().chain(phase.rates.values_mut()) {
+                if let RateShape::Series(series) = rate {
+                    paths.push(&mut series.path);
+                }
             }
         }
+        let mut of_workloads = Vec::new();
+        let mut others = Vec::new();
+        for workload in self.workloads.values_mut().chain([&mut self.workload]) {
+            of_workloads.extend(&mut workload.payload);
+            others.extend(workload.trace.as_mut().map(|trace| &mut trace.path));
+            others.extend(workload.message.as_mut().map(|message| &mut message.path));
+        }
         let of_users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
-        for payload in of_phases.into_iter().chain(of_users).chain(&mut self.workload.payload) {
+        for payload in of_phases.into_iter().chain(of_users).chain(of_workloads) {
             if let Payload::File { path, .. } = payload {
                 paths.push(path);
             }
         }
-        if let Some(trace) = &mut self.workload.trace {
-            paths.push(&mut trace.path);
-        }
-        if let Some(message) = &mut self.workload.message {
-            paths.push(&mut message.path);
-        }
+        paths.extend(others);
         paths
     }
 
     /// The same paths, each with the most bytes that the load reads of it.
     pub fn input_files_with_limits(&self) -> Vec<(PathBuf, u64)> {
+        if !self.workloads.is_empty() {
+            return self.each_workload().iter().flat_map(Self::input_files_with_limits).collect();
+        }
         let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
         let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
         let mut files = Vec::new();

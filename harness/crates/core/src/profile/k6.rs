@@ -14,6 +14,7 @@ use super::{Keys, Payload, Phase, Profile, ProfileError, Workload};
 use crate::units::{Size, Span};
 
 mod limits;
+mod overlap;
 mod scenario;
 mod thresholds;
 
@@ -84,17 +85,24 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     }
     options.refuse_unknown(&known)?;
     options.remark_no_effect(&WITHOUT_EFFECT);
-    let scenarios = in_sequence(scenarios(options)?)?;
-    limits::check(options, &scenarios)?;
+    let mut scenarios = scenarios(options)?;
 
     let name = import::stem(path);
     let payload = Payload::Random { size: MESSAGE, random_ratio: 1.0 };
     let workload = Workload { keys: Keys::None, ..Workload::with_payload(payload) };
     let mut profile = import::profile(&name, format!("k6 options \"{name}\""), workload);
-    profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
+    if overlap::exists(&scenarios) {
+        overlap::into_workloads(&mut scenarios, options, &mut profile)?;
+    } else {
+        put_in_sequence(&mut scenarios);
+        profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
+    }
+    limits::check(options, &scenarios)?;
     profile.differences = scenarios.iter().filter_map(Scenario::difference).collect();
     profile.gates = thresholds::gates(options, &scenarios)?;
     match validate::first_problem(&profile) {
+        Some(problem) if !profile.workloads.is_empty() => Err(options
+            .about("scenarios", &format!("become workloads, and one of their keys {}", problem.message))),
         Some(problem) => Err(explain_problem(&problem, &scenarios, options)),
         None => Ok(profile),
     }
@@ -122,25 +130,14 @@ fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileErro
     names.into_iter().map(|name| Scenario::read(&scenarios, name)).collect()
 }
 
-/// Sorts the scenarios by their start and rejects overlaps, because phases run one after another. A gap between two
-/// scenarios becomes a pause. Before the first message and after the last, a pause would measure nothing.
-fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
+/// Sorts scenarios that do not overlap by their start. A gap between two becomes a pause. Before the first message and after
+/// the last, a pause would measure nothing.
+fn put_in_sequence(scenarios: &mut [Scenario<'_>]) {
     scenarios.sort_by_key(|scenario| scenario.start);
     let mut end = Duration::ZERO;
-    let mut last = String::new();
-    for scenario in &mut scenarios {
-        if scenario.start < end {
-            let message = format!(
-                "is {}, when scenario `{last}` runs until {}: phases follow one another, so start it then, or put \
-                 it into a file of its own",
-                Span(scenario.start),
-                Span(end)
-            );
-            return Err(scenario.table.about("startTime", &message));
-        }
+    for scenario in scenarios.iter_mut() {
         scenario.pause_before(Span(scenario.start - end));
         end = scenario.start + scenario.length;
-        last.clone_from(&scenario.name);
     }
     if let Some(Scenario { phases, .. }) = scenarios.first_mut() {
         let pauses = phases.iter().take_while(|phase| phase.only_consumes()).count();
@@ -151,7 +148,6 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
             phases.pop();
         }
     }
-    Ok(scenarios)
 }
 
 /// Converts a broken rule of the imported profile to an error about the k6 key that caused it.

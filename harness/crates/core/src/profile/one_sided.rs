@@ -51,6 +51,10 @@ pub(super) fn check(profile: &Profile, rules: &mut Rules) {
             rules.refuse(&path, "must be at least 1 with a fault that kills a consumer");
         }
     }
+    // One of several workloads may be idle while the others send.
+    if profile.among.is_some() {
+        return;
+    }
     let mut has_sent = false;
     for (index, phase) in profile.phases.iter().enumerate() {
         if phase.only_consumes() {

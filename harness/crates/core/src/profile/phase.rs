@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Keys, Payload, RateShape, Series, any_case};
@@ -21,6 +22,9 @@ pub struct Phase {
     /// partial }`. A step and an end of a ramp may be `"0/s"`. A phase with that rate only consumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<RateShape>,
+    /// In place of `rate` with `[workloads]`: that of each, like `{ payments = "50/s" }`. One that is left out sends nothing.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub rates: IndexMap<String, RateShape>,
     /// `constant` (default), or `poisson` for random gaps.
     #[serde(default, deserialize_with = "any_case::word")]
     pub arrivals: Arrivals,

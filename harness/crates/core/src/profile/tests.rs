@@ -165,7 +165,7 @@ fn stored_profiles_keep_their_keys_in_order() {
     assert_eq!(
         names::<Profile>().unwrap().join(" "),
         "name description differences hold_highest_rate trials budget warm_up shards pacing pacing_slack \
-         pacing_slack_above stop_when_behind window drain_deadline await_repeats workload consumer phase judge_growth gates user \
+         pacing_slack_above stop_when_behind window drain_deadline await_repeats workload workloads among consumer phase judge_growth gates user \
          fault subjects input"
     );
     assert_eq!(
@@ -184,9 +184,11 @@ fn a_changed_workload_still_needs_one_kind_of_body() {
     let mut neither = both.clone();
     both.workload.message = Some(MessageSource::default());
     neither.workload.payload = None;
-    for profile in [both, neither] {
+    for (profile, wanted) in
+        [(both, "`workload` needs either `payload` or `message`"), (neither, "`workload` is missing")]
+    {
         let error = profile.check().unwrap_err().to_string();
-        assert!(error.contains("`workload` needs either `payload` or `message`"), "{error}");
+        assert!(error.contains(wanted), "{error}");
     }
 }
 
@@ -323,8 +325,8 @@ fn unsupported_settings_for_users_are_refused() {
 }
 
 #[test]
-fn a_list_of_workloads_is_told_that_a_profile_has_one() {
+fn a_list_of_workloads_is_told_to_name_them() {
     let text = "name = 'a'\nphase = []\n[[workload]]\npayload = '300B'\n[[workload]]\npayload = '1KiB'";
     let error = Profile::parse(text, "test").unwrap_err().to_string();
-    assert!(error.contains("`[workload]`, of which a profile has one"), "{error}");
+    assert!(error.contains("several like `[workloads.payments]`"), "{error}");
 }

@@ -76,10 +76,17 @@ impl Rules {
         }
         self.first_broken = Some(Problem { path: steps, message: message.to_owned() });
     }
+
+    pub(super) fn into_problem(self) -> Option<Problem> {
+        self.first_broken
+    }
 }
 
 /// Checks all rules, roughly in the order of a profile's file. Returns the first that is broken, or `None` if none is.
 pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
+    if !profile.workloads.is_empty() {
+        return super::workloads::first_problem(profile);
+    }
     let mut rules = Rules::default();
     check_top_level(profile, &mut rules);
     check_client_counts(profile, &mut rules);
@@ -110,7 +117,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
             check_fault(profile, index, &mut rules);
         }
     }
-    rules.first_broken
+    rules.into_problem()
 }
 
 /// Checks the keys that stand before the first table.
@@ -188,6 +195,16 @@ fn producers_of_all_shards(profile: &Profile) -> u32 {
 /// Checks `workload.payload`, or the `workload.message` that a service has in its place.
 fn check_bodies(profile: &Profile, rules: &mut Rules) {
     let workload = &profile.workload;
+    rules.require(
+        !workload.is_absent(),
+        &["workload"],
+        "is missing; add the table `[workload]`, with a line such as `payload = \"256B\"`",
+    );
+    rules.require(
+        workload.consumer.is_none(),
+        &["workload", "consumer"],
+        "is for one of `workloads`; write `[consumer]`",
+    );
     // The parser refuses this too, but a program may have changed the fields since.
     let has_exactly_one = workload.payload.is_some() != workload.message.is_some();
     rules.require(has_exactly_one, &["workload"], "needs either `payload` or `message`");
@@ -327,6 +344,11 @@ fn check_phase_consumers(profile: &Profile, index: usize, rules: &mut Rules) {
 /// Checks that a phase has the keys that its model needs, and none of the other model.
 fn check_phase_model(phase: &Phase, index: usize, rules: &mut Rules) {
     let number = index.to_string();
+    rules.require(
+        phase.rates.is_empty(),
+        &["phase", &number, "rates"],
+        "is for `[workloads.NAME]`; write `rate`",
+    );
     match phase.model {
         Model::Open => rules.require(
             phase.rate.is_some(),

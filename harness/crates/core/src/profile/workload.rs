@@ -6,7 +6,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Keys, MessageIds, MessageSource, Payload, TraceSource};
+use super::{Consumer, Keys, MessageIds, MessageSource, Payload, TraceSource};
 use crate::envelope::{self, Stamp};
 use crate::units::Size;
 
@@ -52,6 +52,9 @@ pub struct Workload {
     /// The table `[workload.trace]`: a recorded trace, for `payload`, `keys` and `rate` to refer to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceSource>,
+    /// For one of `[workloads]`: the keys of `[consumer]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<Consumer>,
 }
 
 /// What the plan sends in place of a service's message: the envelope alone. The service's client exchanges the two.
@@ -60,8 +63,13 @@ static ENVELOPE_ONLY: Payload = Payload::Fixed { size: Size(envelope::LEN as u64
 impl Workload {
     /// Builds a workload with this `payload` and the defaults of all other keys.
     pub(super) fn with_payload(payload: Payload) -> Self {
+        Self { payload: Some(payload), ..Self::absent() }
+    }
+
+    /// What a profile without the table `[workload]` has in its place.
+    pub(super) fn absent() -> Self {
         Self {
-            payload: Some(payload),
+            payload: None,
             message: None,
             topics: one(),
             producers: one(),
@@ -72,7 +80,12 @@ impl Workload {
             message_ids: None,
             stamp: Stamp::default(),
             trace: None,
+            consumer: None,
         }
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.payload.is_none() && self.message.is_none()
     }
 
     /// Reads a table that has exactly one of `payload` and `message`.
@@ -85,7 +98,7 @@ impl Workload {
             type Value = Workload;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the table `[workload]`, of which a profile has one")
+                f.write_str("one table `[workload]`, or several like `[workloads.payments]`")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Workload, A::Error> {

@@ -250,7 +250,8 @@ impl Coordinator<'_> {
         events(Event::Draining { outstanding: pool.outstanding() });
         let mut drain = Drain::new(self.topics, pool, profile);
         // Where shards receive each other's messages, only their coordinator knows whether any are outstanding.
-        let receives_from_other_shards = barrier.is_coordinated() && !profile.shards_follow_own_messages();
+        let receives_from_other_shards =
+            barrier.is_coordinated() && profile.shares_messages_among(self.config.shard.of);
         let mut deadline_passed_for_all = None;
         if !has_failed {
             let ordered =

@@ -14,7 +14,7 @@ pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, qu
     // Make the ledger's times count from the start of the load.
     ledger.shift(-clock::seconds(*started_ns));
     ledger.add_parts(trial);
-    if spec.shard.of > 1 && !spec.profile.shards_follow_own_messages() {
+    if spec.profile.shares_messages_among(spec.shard.of) {
         return;
     }
     // Only `add_parts` needed the ledger's latencies, so their memory can be freed.

@@ -182,6 +182,7 @@ impl Climbs {
             position: index,
             purpose: Purpose::Climb { number: climber.climbs },
             profile,
+            beside: Vec::new(),
             needs_fresh_servers: false,
         }))
     }

@@ -78,6 +78,7 @@ impl Schedule for Holds {
             position: index,
             purpose: Purpose::Hold { rate_per_s },
             profile,
+            beside: Vec::new(),
             needs_fresh_servers: true,
         })))
     }

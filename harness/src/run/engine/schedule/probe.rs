@@ -6,6 +6,7 @@ use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::{Objective, ObjectiveVerdict};
 use queuebench_reports::run::Run;
 
+use crate::capacity;
 use crate::run::testbed::benchmark::Benchmark;
 
 /// A trial of a search or a soak test, with its verdict.
@@ -15,6 +16,21 @@ pub(super) struct JudgedProbe {
     pub(super) probe: Probe,
     /// The verdict for the user, like `✓ it carried the load`.
     pub(super) line: String,
+}
+
+impl JudgedProbe {
+    /// What it tells a search.
+    pub(super) fn for_search(&self) -> capacity::Verdict {
+        let is_missed = self.assessment.verdict == Verdict::Missed;
+        if self.probe.holds {
+            capacity::Verdict::Held
+        } else if is_missed && self.probe.load_verdict != LoadVerdict::GeneratorLimited {
+            capacity::Verdict::Broke
+        } else {
+            // The load generator was the limit, or the probe was unclear. The subject may well carry this rate.
+            capacity::Verdict::HarnessLimited
+        }
+    }
 }
 
 /// Judges whether the last phase of a trial at `rate_per_s` met the conditions `slo`, by the same rules as a run with

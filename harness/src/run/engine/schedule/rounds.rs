@@ -160,8 +160,8 @@ impl Rounds {
         let mut limits = Vec::new();
         for (point, record) in records.iter().enumerate() {
             for limit in self.gates.open_limits(record).into_iter().filter(|limit| limit.is_repeat) {
-                let mut all = benchmarks.iter();
-                chosen.extend(all.position(|it| it.point == point && it.request.name == limit.subject));
+                let is_meant = |it: &Benchmark| it.point == point && it.request.name == limit.subject;
+                chosen.extend(benchmarks.iter().position(|first| first.with_those_beside().any(is_meant)));
                 limits.push(limit.what);
             }
         }
@@ -220,6 +220,7 @@ impl Rounds {
                     position: in_earlier_batches + position,
                     purpose: Purpose::Round { round, extent },
                     profile: benchmarks[benchmark].profile.clone(),
+                    beside: benchmarks[benchmark].beside.iter().map(|other| other.profile.clone()).collect(),
                     needs_fresh_servers: false,
                 })));
             }

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use queuebench_harness::profile::Profile;
 use queuebench_model as model;
-use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, ProbeKind, Stage};
+use queuebench_model::{Capacity, CapacitySearch, Metric, Probe, ProbeKind, Stage, Trial};
 use queuebench_reports::run::Run;
 
 use super::probe::{self, JudgedProbe};
@@ -25,6 +26,10 @@ pub(crate) struct Searches {
     task: CapacityTask,
     /// In a search for headroom, the rate of the objective, which is known to hold.
     objective_per_s: Option<f64>,
+    /// The share of the searched rate that its workload gets; 1 if there is only one.
+    share: f64,
+    /// What the latest probe has shown for all workloads together, and why it did not hold. `None` with one workload.
+    pub(super) of_all_workloads: Option<(Verdict, String)>,
     subjects: Vec<SubjectSearch>,
     /// The turns so far, also those of subjects whose search had ended.
     turns: usize,
@@ -44,7 +49,33 @@ struct SubjectSearch {
 
 impl Searches {
     pub(crate) fn new(task: CapacityTask, objective_per_s: Option<f64>) -> Self {
-        Self { task, objective_per_s, subjects: Vec::new(), turns: 0, begun: Duration::ZERO }
+        Self {
+            task,
+            objective_per_s,
+            share: 1.0,
+            of_all_workloads: None,
+            subjects: Vec::new(),
+            turns: 0,
+            begun: Duration::ZERO,
+        }
+    }
+
+    /// Makes it the search of a workload that gets this `share` of each rate.
+    pub(super) fn with_share(self, share: f64) -> Self {
+        Self { share, ..self }
+    }
+
+    /// Judges a probe of the `benchmark` at the searched rate `total_per_s`, of which it had its share.
+    pub(super) fn judge(
+        &self,
+        benchmark: &Benchmark,
+        profile: &Profile,
+        total_per_s: f64,
+        kind: ProbeKind,
+        trial: &Trial,
+        record: &Run,
+    ) -> JudgedProbe {
+        probe::judge(&self.task.slo, benchmark, profile, total_per_s * self.share, kind, trial, record)
     }
 
     /// Returns the next trial of the benchmark with this index, or `None` if its search has ended. `position` is the
@@ -68,7 +99,8 @@ impl Searches {
             benchmark: index,
             position,
             purpose: Purpose::Probe { rate_per_s, kind },
-            profile: self.task.probe(&benchmarks[index].profile, rate_per_s),
+            profile: self.task.probe(&benchmarks[index].profile, rate_per_s * self.share),
+            beside: Vec::new(),
             needs_fresh_servers: limits_memory && follows_overload,
         })
     }
@@ -122,20 +154,28 @@ impl Schedule for Searches {
         result: &TrialResult,
         record: &mut Run,
     ) -> Decision {
-        let subject = &mut self.subjects[order.benchmark];
         let mut line_for_user = None;
         // The search has not moved since it chose this trial, so it still names the trial's rate.
-        let keep = match (result, subject.search.next()) {
+        let keep = match (result, self.subjects[order.benchmark].search.next()) {
             (TrialResult::Whole(finished), Some((rate_per_s, kind))) => {
                 let trial = &*finished.judged(record);
-                let JudgedProbe { probe, line, assessment } =
-                    probe::judge(&self.task.slo, benchmark, &order.profile, rate_per_s, kind, trial, record);
+                let judged = self.judge(benchmark, &order.profile, rate_per_s, kind, trial, record);
+                let mut for_search = judged.for_search();
+                let JudgedProbe { mut probe, line, assessment } = judged;
+                if let Some((of_all, reason)) = self.of_all_workloads.take() {
+                    for_search = of_all;
+                    if probe.holds && of_all != Verdict::Held {
+                        probe.holds = false;
+                        probe.reason = Some(reason);
+                    }
+                }
+                let subject = &mut self.subjects[order.benchmark];
                 line_for_user = Some(line);
                 let recorded = &mut record.subjects[order.benchmark];
                 // A probe that did not hold is counted as an overload, in which failed requests are expected.
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
                 let reason = trial.cut_short.clone().or_else(|| probe.reason.clone());
-                let keep = subject.add_probe(probe, assessment.verdict);
+                let keep = subject.add_probe(probe, for_search);
 
                 // If no rate has held, the report must say whether the last probe missed or was only unclear. The
                 // verdicts after `Missed` are `NotJudged` and `CutShort`.
@@ -150,6 +190,7 @@ impl Schedule for Searches {
                 keep
             }
             (TrialResult::Failed(_), _) => {
+                let subject = &mut self.subjects[order.benchmark];
                 subject.failures += 1;
                 // Only the failure that ends the search is recorded.
                 if subject.failures < FAILURES_MAX { Keep::Nothing } else { Keep::Always }
@@ -159,7 +200,11 @@ impl Schedule for Searches {
                 let trial = finished.judged(record);
                 let is_overload = true;
                 record.subjects[order.benchmark].count_trial(Stage::Probes, is_overload, &trial);
-                if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }
+                if self.subjects[order.benchmark].kept_per_s.is_none() {
+                    Keep::AsCandidate
+                } else {
+                    Keep::Nothing
+                }
             }
         };
         // Write the results after every probe, so that a killed run keeps what was found.
@@ -176,30 +221,23 @@ impl Schedule for Searches {
         let CapacityTask { slo, bounds, .. } = &self.task;
         record.capacity = Some(CapacitySearch {
             slo: slo.iter().map(ToString::to_string).collect(),
-            bounds_per_s: [self.objective_per_s.unwrap_or(bounds.floor_per_s()), bounds.to_per_s],
+            bounds_per_s: [self.objective_per_s.unwrap_or(bounds.floor_per_s()), bounds.to_per_s]
+                .map(|per_s| per_s * self.share),
             precision: bounds.precision,
             confirmations: bounds.confirmations,
-            subjects: self.subjects.iter().map(SubjectSearch::capacity_so_far).collect(),
+            subjects: self.subjects.iter().map(|subject| subject.capacity_so_far(self.share)).collect(),
         });
     }
 }
 
 impl SubjectSearch {
     /// Moves the search on by a judged probe, and returns whether that probe counts for the subject's figures.
-    fn add_probe(&mut self, probe: Probe, verdict: model::Verdict) -> Keep {
+    fn add_probe(&mut self, probe: Probe, verdict: Verdict) -> Keep {
         let keep = self.what_to_keep(&probe);
         if keep == Keep::InPlaceOfCandidates {
             self.kept_per_s = Some(probe.offered_per_s);
         }
-        let for_search = if probe.holds {
-            Verdict::Held
-        } else if verdict == model::Verdict::Missed && probe.load_verdict != LoadVerdict::GeneratorLimited {
-            Verdict::Broke
-        } else {
-            // The load generator was the limit, or the probe was unclear. The subject may well carry this rate.
-            Verdict::HarnessLimited
-        };
-        self.search.tell(for_search);
+        self.search.tell(verdict);
         self.probes.push(probe);
         keep
     }
@@ -225,12 +263,12 @@ impl SubjectSearch {
         if is_better { Keep::InPlaceOfCandidates } else { Keep::Nothing }
     }
 
-    fn capacity_so_far(&self) -> Capacity {
+    fn capacity_so_far(&self, share: f64) -> Capacity {
         let (highest_per_s, limited_by) = self.search.found();
         Capacity {
             subject: self.name.clone(),
-            highest_per_s,
-            limit_ci95: self.search.interval95(),
+            highest_per_s: highest_per_s.map(|per_s| per_s * share),
+            limit_ci95: self.search.interval95().map(|ends| ends.map(|per_s| per_s * share)),
             limited_by,
             probes: self.probes.clone(),
         }

@@ -20,6 +20,7 @@ fn benchmarks(points: &[usize]) -> Vec<Benchmark> {
         point,
         request: SubjectRequest::new("memory", &profile, None).unwrap(),
         warm_up: WarmUpPlan::from_profile(&profile, false),
+        beside: Vec::new(),
         profile: profile.clone(),
         output: Default::default(),
     };

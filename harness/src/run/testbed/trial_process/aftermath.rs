@@ -29,9 +29,11 @@ pub(super) async fn note_ended_servers(
     let Some(first) = ended.first() else { return finished };
     let mut finished =
         finished.map_err(|failure| failure.context(format!("{first} ({})", first.last_words())))?;
-    let trial = &mut finished.result.trial;
-    trial.add_fact(Fact::ServerEnded(first.to_string()));
-    trial.ended_servers = ended;
+    let of_others = finished.beside.iter_mut().map(|other| &mut other.result.trial);
+    for trial in of_others.chain([&mut finished.result.trial]) {
+        trial.add_fact(Fact::ServerEnded(first.to_string()));
+        trial.ended_servers.clone_from(&ended);
+    }
     Ok(finished)
 }
 

@@ -22,7 +22,6 @@ use super::{STOP_LIMIT, ShardFailure, StoppedAtLimit, TrialContext};
 use crate::run::experiment::{Isolation, time_limit};
 use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
-use crate::run::trial::remote::RemoteTrial;
 use crate::run::trial::sampler::Sampler;
 use crate::run::trial::shard_coordinator::ShardCoordinator;
 use crate::run::trial::shard_handle::ShardHandle;
@@ -44,7 +43,7 @@ pub(super) struct Crew<'a> {
     running: usize,
     event_sender: mpsc::Sender<ShardEvent>,
     events: mpsc::Receiver<ShardEvent>,
-    /// `None` if the trial has only one shard.
+    /// `None` if the trial has only one shard and one workload.
     coordinator: Option<ShardCoordinator>,
     /// The order to end, held back for the first shard. That shard removes the trial's queues, so it gets the order
     /// only when the others have ended.
@@ -68,7 +67,7 @@ impl<'a> Crew<'a> {
         context: &'a TrialContext<'a>,
     ) -> anyhow::Result<Self> {
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
-        let coordinator = if shard_count > 1 {
+        let coordinator = if spec.takes_orders(shard_count) {
             let coordinator = ShardCoordinator::new(&spec.profile, shard_count, Instant::now());
             Some(coordinator.waiting_for_rebalance(&spec.profile, &spec.config))
         } else {
@@ -119,12 +118,13 @@ impl<'a> Crew<'a> {
     /// in one task. Returns when all shards have ended, and the faults are undone. Fails if a shard or a fault fails,
     /// or if the shards exceed their time limit.
     pub(super) async fn supervise(&mut self) -> anyhow::Result<()> {
-        let TrialContext { bar, timeline, extension, stop, remote, .. } = *self.context;
+        let context = self.context;
+        let TrialContext { timeline, extension, stop, leads, .. } = *context;
         // An order waits here while the clocks of remote shards are measured for it, so that events keep flowing.
         let mut due_orders = FuturesUnordered::new();
         // The faults learn from this clock when the load has reached their time.
         let plan_clock = PlanClock::new(&self.spec.profile);
-        let mut faults = std::pin::pin!(timeline.play(&plan_clock, bar));
+        let mut faults = std::pin::pin!(play_faults(context, &plan_clock));
         let mut are_faults_over = timeline.is_empty();
         let wait_for_workers = self.wait_for_workers();
         let mut time_limit = time_limit(&self.spec.profile) + wait_for_workers;
@@ -152,7 +152,7 @@ impl<'a> Crew<'a> {
                     if let Some(coordinator) = &mut self.coordinator
                         && let Some(order) = coordinator.decide(Instant::now(), clock::now())
                     {
-                        due_orders.push(synchronise(remote, order));
+                        due_orders.push(synchronise(context, order));
                     }
                 }
                 Some(order) = due_orders.next() => match order {
@@ -189,7 +189,9 @@ impl<'a> Crew<'a> {
         self.sampler.sample();
         // No shard is left to take an order, but a measurement of the clocks that has begun is completed.
         while due_orders.next().await.is_some() {}
-        timeline.close();
+        if leads {
+            timeline.close();
+        }
         // Undo the faults before the next trial. After a stop no trial follows, and the servers are about to be
         // stopped.
         let undone = if are_faults_over || stop.is_cancelled() { Ok(()) } else { faults.await };
@@ -219,6 +221,9 @@ impl<'a> Crew<'a> {
     /// Keeps `error` as the trial's failure, unless an earlier one is kept. `supervise` then stops the shards.
     fn fail(&mut self, error: anyhow::Error) {
         self.failure.get_or_insert(error);
+        if let Some(together) = self.context.together {
+            together.stop.cancel();
+        }
     }
 
     /// Tells all shards to end early.
@@ -279,6 +284,12 @@ impl<'a> Crew<'a> {
     /// phases and the same drain, so only the first shard's reports of those are shown.
     fn on_event(&mut self, index: usize, event: Event, plan_clock: &PlanClock) {
         let bar = self.context.bar;
+        let leads = self.context.leads;
+        let show = |event: &Event| {
+            if leads {
+                bar.event(event);
+            }
+        };
         match event {
             Event::Warning { text } => {
                 bar.warn(&text);
@@ -295,7 +306,7 @@ impl<'a> Crew<'a> {
                 self.sampler.begin();
                 self.started_ns = at_ns;
                 plan_clock.begin(0, at_ns);
-                bar.event(&event);
+                show(&event);
             }
             // A sole shard gets no order, and begins a phase `LEAD_NS` after it announces it. Where an order has
             // already set the start, `begin` changes nothing.
@@ -303,7 +314,7 @@ impl<'a> Crew<'a> {
                 if let Some(phase) = self.spec.profile.phases.iter().position(|phase| phase.name == *name) {
                     plan_clock.begin(phase, clock::now() + LEAD_NS);
                 }
-                bar.event(&event);
+                show(&event);
             }
             // Take a last sample while the connections that carried the load are still open.
             Event::Draining { outstanding } => {
@@ -312,14 +323,14 @@ impl<'a> Crew<'a> {
                     self.coordinator.as_ref().map_or(outstanding, ShardCoordinator::outstanding);
                 if index == 0 {
                     self.is_draining = true;
-                    bar.event(&Event::Draining { outstanding });
+                    show(&Event::Draining { outstanding });
                 }
             }
             // The progress bar keeps showing the drain.
             Event::Progress(_) if self.is_draining => {}
             Event::Progress(_) | Event::Waiting { .. } => match &self.coordinator {
-                Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
-                None => bar.event(&event),
+                Some(coordinator) => show(&Event::Progress(coordinator.totals())),
+                None => show(&event),
             },
             Event::Started { .. } | Event::Phase { .. } => {}
         }
@@ -330,7 +341,7 @@ impl<'a> Crew<'a> {
     async fn give_order(&mut self, order: Order, plan_clock: &PlanClock) {
         let mut receivers = &mut self.shards[..];
         match order {
-            Order::End { .. } if !self.spec.profile.shards_follow_own_messages() => {
+            Order::End { .. } if self.spec.profile.shares_messages_among(self.shard_count) => {
                 receivers = &mut receivers[1..];
                 self.held_back_end_order = Some(order);
             }
@@ -344,11 +355,26 @@ impl<'a> Crew<'a> {
     }
 }
 
-/// Prepares an order for remote shards: measures their clocks, and moves a start time far enough ahead for all of them.
-/// Returns the order unchanged if the shards are local.
-async fn synchronise(remote: Option<&RemoteTrial>, order: Order) -> anyhow::Result<Order> {
-    match remote {
-        Some(remote) => remote.synchronise(order).await,
-        None => Ok(order),
+/// Injects the faults. The crew of another workload than the first only waits until they are over.
+async fn play_faults(context: &TrialContext<'_>, plan_clock: &PlanClock) -> anyhow::Result<()> {
+    let Some(together) = context.together else {
+        return Ok(context.timeline.play(plan_clock, context.bar).await?);
+    };
+    if !context.leads {
+        together.stop.run_until_cancelled(together.faults_over.cancelled()).await;
+        return Ok(());
+    }
+    let played = context.timeline.play(plan_clock, context.bar).await;
+    together.faults_over.cancel();
+    Ok(played?)
+}
+
+/// Gives an order a start time that suits the other workloads, or remote shards, whose clocks it measures first. Returns any
+/// other order unchanged.
+async fn synchronise(context: &TrialContext<'_>, order: Order) -> anyhow::Result<Order> {
+    match (context.together, context.remote) {
+        (Some(together), _) => Ok(together.agree_on(order).await),
+        (None, Some(remote)) => remote.synchronise(order).await,
+        (None, None) => Ok(order),
     }
 }

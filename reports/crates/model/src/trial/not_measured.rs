@@ -44,6 +44,8 @@ pub enum Obstacle {
     OwnNetwork,
     NoDevice,
     SharedDisk,
+    /// The subject has worked for other workloads at the same time.
+    OtherWorkloads,
 }
 
 impl Obstacle {
@@ -57,6 +59,7 @@ impl Obstacle {
             Self::OwnNetwork => "the system has a network of its own",
             Self::NoDevice => "no block device is known under the system's data",
             Self::SharedDisk => "other processes wrote or deleted much on the same disk",
+            Self::OtherWorkloads => "the system has worked for other workloads too",
         }
     }
 }

@@ -1,0 +1,108 @@
+//! Several workloads that run at the same time on one system.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::{Folder, assert_exit, assert_fails, page, queuebench, text, with_profile, words};
+
+const RUN: &str = "compare queues --profile quick.toml";
+
+/// One worker of the export finishes 50 messages a second, and gets 100.
+const PLATFORM: &str = "name = 'platform'\ntrials = 1\n\
+    workloads.payments = { payload = '300B' }\n\
+    workloads.export = { payload = '10KiB', consumer = { work = '20ms' } }\n\
+    [[phase]]\nname = 'calm'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '500ms'\n\
+    [[phase]]\nname = 'bulk'\nmodel = 'open'\nrates = { payments = '200/s', export = '100/s' }\nduration = '1s'\n";
+
+fn point(dir: &Folder, number: u32) -> Value {
+    let path = dir.path().join(format!("reports/runs/latest/points/{number}/result.json"));
+    serde_json::from_slice(&fs::read(path).expect("a record")).expect("JSON")
+}
+
+fn received(dir: &Folder, number: u32) -> Option<u64> {
+    point(dir, number)["subjects"][0]["trials"][0]["delivery"]["received"].as_u64()
+}
+
+fn in_one_line(output: &[u8]) -> String {
+    Vec::from_iter(text(output).split_whitespace()).join(" ")
+}
+
+#[test]
+fn each_workload_has_its_own_messages_and_must_meet_a_limit_that_names_none() {
+    let dir = with_profile(PLATFORM);
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --gate p50<250ms")));
+    assert_exit(&run, 3);
+    assert_eq!([received(&dir, 1), received(&dir, 2)], [Some(300), Some(100)]);
+    let gates = [1, 2].map(|number| point(&dir, number)["verdicts"]["gate"].clone());
+    assert_eq!(gates, ["passed", "failed"], "pooled, the median would be that of a payment");
+    let summary = in_one_line(&run.stdout);
+    assert!(summary.contains("in export"), "{summary}");
+    assert!(summary.contains("During bulk, the p99 of payments"), "{summary}");
+    let page = page(dir.path());
+    assert!(page.contains("payments: end-to-end p95") && page.contains("export: end-to-end p95"));
+}
+
+#[test]
+fn a_limit_that_names_a_workload_leaves_the_others_alone() {
+    let dir = with_profile(PLATFORM);
+    let gates = "--gate *.*.payments.p50<250ms --gate *.calm.p50<250ms --gate *.export.delivery.lost==0";
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory {gates}"))), 0);
+    let asked = [1, 2].map(|number| point(&dir, number)["asked"].as_array().map(Vec::len));
+    assert_eq!(asked, [Some(2), Some(1)]);
+    assert_exit(&queuebench(dir.path(), &words("report latest --gate *.*.export.p50<250ms")), 3);
+}
+
+#[test]
+fn what_names_no_workload_is_refused_before_anything_starts() {
+    let dir = with_profile(PLATFORM);
+    for (flags, wanted) in [
+        ("--gate *.*.payment.p99<1s", "the workloads payments, export"),
+        ("--gate *.calm.export.p99<1s", "matches nothing that is sent"),
+        ("--payload 1KiB", "workloads.payments.payload"),
+        ("--rate 5/s", "phase.NAME.rates.payments"),
+        ("--curve", "`queuebench capacity` scales"),
+        ("--sweep workloads.export.consumers=1,2 --sweep workloads.export.topics=1,2", "one key"),
+    ] {
+        let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory {flags}")));
+        assert_fails(&run, 2, wanted);
+    }
+}
+
+#[test]
+fn a_sweep_reaches_the_key_of_one_workload() {
+    let dir = with_profile(PLATFORM);
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends null --sweep phase.bulk.rates.export=10/s,30/s")));
+    assert_exit(&run, 0);
+    assert_eq!([1, 2, 3, 4].map(|number| received(&dir, number)), [300, 300, 10, 30].map(Some));
+    let repeated = fs::read_to_string(dir.path().join("reports/runs/latest/points/4/profile.toml")).unwrap();
+    assert!(repeated.contains("[workloads.payments") && repeated.contains("\"30/s\""), "{repeated}");
+}
+
+#[test]
+fn a_search_scales_all_rates_together_and_ends_where_one_workload_does() {
+    let dir = with_profile(PLATFORM);
+    let search = "capacity --profile quick.toml --backends memory --slo p50<1s --from 100/s --step 500ms --limit 20s";
+    let run = queuebench(dir.path(), &words(search));
+    assert_exit(&run, 0);
+    let [payments, export] =
+        [1, 2].map(|number| point(&dir, number)["capacity"]["subjects"][0]["highest_per_s"].as_f64().unwrap());
+    assert!((payments / export - 2.0).abs() < 1e-9 && export <= 50.0 + 1e-9, "{payments} and {export}");
+    assert!(in_one_line(&run.stdout).contains("/s of export together"), "{}", text(&run.stdout));
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn one_fault_hits_all_workloads_of_several_shards() {
+    let profile = PLATFORM.replace("'1s'", "'3s'").replace(", consumer = { work = '20ms' }", "");
+    let dir = with_profile(&format!("{profile}[[fault]]\nkind = 'pause'\nat = '1s'\nduration = '1s'\n"));
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native --shards 2")));
+    assert_exit(&run, 0);
+    assert_eq!([received(&dir, 1), received(&dir, 2)], [Some(700), Some(300)]);
+    for number in [1, 2] {
+        let trial = &point(&dir, number)["subjects"][0]["trials"][0];
+        assert_eq!(trial["faults"].as_array().map(Vec::len), Some(1));
+        assert!(trial["phases"][1]["end_to_end_us"]["max"].as_f64() > Some(0.9e6), "{}", trial["phases"][1]);
+        assert_eq!(trial["resources"]["subject"]["cpu_us_per_message"].as_f64().unwrap_or(0.0), 0.0);
+    }
+}

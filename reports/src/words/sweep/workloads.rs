@@ -1,0 +1,88 @@
+//! The answer of a run with several workloads: whether one hurts another, and what a search found for all together.
+
+use crate::{
+    conclusion::{
+        sweep::{Point, Sweep},
+        workloads::{Effect, Interference},
+    },
+    text::{Scale, and, rate},
+    words::columns::CapacityCell,
+};
+
+impl Sweep {
+    /// The gravest first.
+    pub(super) fn workload_sentences(&self) -> Vec<String> {
+        if self.each().any(|run| run.capacity.is_some()) {
+            return self.subjects().into_iter().filter_map(|name| self.carried_together(name)).collect();
+        }
+        let mut sentences = Vec::from_iter(self.interferences().iter().map(interference_sentence));
+        if sentences.is_empty() {
+            sentences.extend(self.points.iter().filter_map(latency_sentence));
+        }
+        sentences
+    }
+
+    /// Like `nats carries 770/s of payments and 1,630/s of export together.`
+    fn carried_together(&self, name: &str) -> Option<String> {
+        let mut parts = Vec::new();
+        let mut is_lower_bound = false;
+        for Point { run, values, .. } in &self.points {
+            let found = run.capacity.as_ref()?.subjects.iter().find(|found| found.subject == name)?;
+            let Some(per_s) = found.highest_per_s else {
+                return Some(format!(
+                    "{name} holds the objective for all workloads at no rate that was tried."
+                ));
+            };
+            is_lower_bound |= CapacityCell::for_subject(run, run.subject(name)?)?.is_lower_bound;
+            parts.push(format!("{}/s of {}", rate(per_s), values.last()?));
+        }
+        let bound = if is_lower_bound { "at least " } else { "" };
+        Some(format!("{name} carries {bound}{} together.", and(&parts)))
+    }
+}
+
+/// For workloads whose phases show no effect of one on another, like `payments has a p95 of 2 ms on nats.`
+fn latency_sentence(Point { run, values, .. }: &Point) -> Option<String> {
+    let phase = run.latency_phase()?;
+    let metric = run.latency_metric(&phase);
+    let mut clauses = Vec::new();
+    for subject in &run.subjects {
+        if let Some(us) = subject.median(&phase, metric) {
+            clauses.push(format!("{} on {}", Scale::alone(metric.unit(), us), subject.name));
+        }
+    }
+    clauses.first()?;
+    Some(format!("In {phase}, {} has a p95 of {}.", values.last()?, and(&clauses)))
+}
+
+/// Like `During bulk, the p99 of payments rises from 7 ms to 21 ms on redis, and stays level on nats.`
+fn interference_sentence(found: &Interference<'_>) -> String {
+    let Interference { workload, phase, metric, subjects } = found;
+    let from_to = |medians: [f64; 2]| {
+        let [calm, busy] = medians.map(|us| Scale::alone(metric.unit(), us));
+        format!("from {calm} to {busy}")
+    };
+    let mut clauses = Vec::new();
+    let mut level = Vec::new();
+    for &(name, effect) in subjects {
+        match effect {
+            Effect::Fails => clauses.push(format!("reaches failed messages on {name}")),
+            Effect::Rises(medians) => clauses.push(format!("rises {} on {name}", from_to(medians))),
+            Effect::Falls(medians) => clauses.push(format!("falls {} on {name}", from_to(medians))),
+            Effect::Unproven(medians) => {
+                let verb = if medians[1] > medians[0] { "may rise" } else { "may fall" };
+                clauses.push(format!("{verb} {} on {name}", from_to(medians)));
+            }
+            Effect::Level => level.push(name),
+        }
+    }
+    if !level.is_empty() {
+        clauses.push(format!("stays level on {}", and(&level)));
+    }
+    let percentile = if metric.quantile() == Some(0.99) { "p99" } else { "p95" };
+    let clauses = match clauses.split_last() {
+        Some((last, earlier)) if !earlier.is_empty() => format!("{}, and {last}", earlier.join(", ")),
+        _ => clauses.concat(),
+    };
+    format!("During {phase}, the {percentile} of {workload} {clauses}.")
+}
