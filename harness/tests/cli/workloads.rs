@@ -103,6 +103,7 @@ fn one_fault_hits_all_workloads_of_several_shards() {
         let trial = &point(&dir, number)["subjects"][0]["trials"][0];
         assert_eq!(trial["faults"].as_array().map(Vec::len), Some(1));
         assert!(trial["phases"][1]["end_to_end_us"]["max"].as_f64() > Some(0.9e6), "{}", trial["phases"][1]);
-        assert_eq!(trial["resources"]["subject"]["cpu_us_per_message"].as_f64().unwrap_or(0.0), 0.0);
     }
+    let figures = fs::read_to_string(dir.path().join("reports/runs/latest/summary.csv")).unwrap();
+    assert!(figures.contains("rss_peak") && !figures.contains("cpu_us_per_message"), "no cost is one workload's");
 }

@@ -2,7 +2,7 @@
 //!
 //! In the run's folder the workloads are the last axis of a sweep. So each has a complete record, and is judged by itself.
 
-use queuebench_harness::profile::Profile;
+use queuebench_harness::profile::{Profile, RateShape};
 use queuebench_reports::sweep::{AXES_MAX, Axis, POINTS_MAX};
 
 use super::point::Point;
@@ -18,9 +18,11 @@ pub(crate) fn split(axes: &[Axis], points: Vec<Point>) -> anyhow::Result<(Vec<Ax
     }
     let mut by_workload = vec![Vec::new(); names.len()];
     for point in &points {
+        let all_per_s = highest_rate_per_s(&point.profile);
         for (index, mut profile) in point.profile.each_workload().into_iter().enumerate() {
             profile.take_lengths_from_files()?;
             profile.note_length_of_trace()?;
+            profile.share_pacing_slack(all_per_s);
             let values = [&point.values[..], &names[index..=index]].concat();
             let objective = point.objectives_of_workloads.get(index).cloned();
             by_workload[index].push(Point { values, profile, objective, ..point.clone() });
@@ -28,6 +30,13 @@ pub(crate) fn split(axes: &[Axis], points: Vec<Point>) -> anyhow::Result<(Vec<Ax
     }
     // The first axis changes fastest.
     Ok(([axes, &[Axis::of_workloads(names)]].concat(), by_workload.concat()))
+}
+
+/// Returns the highest sum of the workloads' peak rates in a phase.
+fn highest_rate_per_s(profile: &Profile) -> f64 {
+    let sums =
+        profile.phases.iter().map(|phase| phase.rates.values().filter_map(RateShape::peak_per_s).sum());
+    sums.fold(0.0, f64::max)
 }
 
 /// Refuses a sweep that leaves no room for the axis of the workloads, or that changes their names.

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, str::FromStr};
 
 use crate::{
-    Latencies, Latency, Phase, Provisioner, Statistic, Trial, Until, Usage, keeping_up,
+    Gauge, Latencies, Latency, Obstacle, Phase, Provisioner, Statistic, Trial, Until, Usage, keeping_up,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 
@@ -201,6 +201,11 @@ impl Metric {
                 usage(provisioner, trial)?.cpu_us_per_message.filter(|_| trial.delivery.acknowledged > 0)
             }
             Self::RssPeak => usage(provisioner, trial)?.rss_peak_bytes.map(|bytes| bytes as f64),
+            Self::PhaseCpuPerMessage
+                if trial.not_measured.obstacle(Gauge::Cpu) == Some(Obstacle::OtherWorkloads) =>
+            {
+                None
+            }
             Self::PhaseCpuPerMessage => {
                 phase.cost.cpu_us.or_else(|| cpu_of_windows(provisioner, trial, phase))
             }

@@ -1,9 +1,9 @@
 //! One of several workloads over time. The page sets those of all below each other, on one time axis.
 
-use queuebench_model::{Unit, Window};
+use queuebench_model::{Phase, Unit, Window};
 use queuebench_outputs::{
     axis::{latency_tick, rate_tick},
-    chart::{Chart, Timeline},
+    chart::{Band, Chart, Ink, Timeline},
 };
 
 use super::{Sections, events::end_of};
@@ -25,6 +25,15 @@ impl Sections<'_> {
             return Vec::new();
         }
         let end_to_end = !self.run.profile.only_publishes;
+        let mut bands = self.bands(&shown);
+        // Every second phase is shaded, so that the reader sees where each begins. Faults need their own bands more.
+        if bands.iter().all(|band| band.ink != Ink::Fault) {
+            let measured = shown[0].1.phases.iter().filter(|phase| phase.measured);
+            for Phase { name, start_s, end_s, .. } in measured.skip(1).step_by(2) {
+                bands.push(Band { start_s: *start_s, end_s: *end_s, label: name.clone(), ink: Ink::Phase });
+            }
+            bands.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+        }
         let timeline = |tick, metric, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
             let lines = shown.iter().map(|(subject, trial)| {
                 let window_s = trial.series.window_s;
@@ -34,7 +43,7 @@ impl Sections<'_> {
                 (subject.name.clone(), window_line(trial, value, self.ink(subject), 1.8, 0.9))
             });
             Timeline {
-                bands: self.bands(&shown),
+                bands: bands.clone(),
                 marks: self.marks(&shown),
                 ..Timeline::new(lines.collect(), limits::lines(self.run, None, metric), end_s, tick)
             }
@@ -42,9 +51,10 @@ impl Sections<'_> {
         let latency = timeline(latency_tick, super::p95_metric(end_to_end), &|window, _| {
             if end_to_end { window.end_to_end_p95_us } else { window.response_p95_us }
         });
-        let rate = timeline(rate_tick, super::rate_metric(end_to_end), &|window, window_s| {
+        let mut rate = timeline(rate_tick, super::rate_metric(end_to_end), &|window, window_s| {
             Some(if end_to_end { window.received } else { window.acknowledged } as f64 / window_s)
         });
+        rate.scale_to(rate.peak());
         let [of_latency, of_rate] = if end_to_end {
             ["end-to-end p95", "delivered per second"]
         } else {

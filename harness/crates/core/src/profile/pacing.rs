@@ -23,6 +23,19 @@ struct Slack {
 }
 
 impl Profile {
+    /// Lets one of several workloads use the default slack from its part of the usual rate on, if all together send more
+    /// than that rate. Their wake-ups cost the same cores. A workload with few messages still waits for none.
+    pub fn share_pacing_slack(&mut self, all_per_s: f64) {
+        let is_default = self.pacing_slack.is_none() && self.pacing_slack_above.is_none();
+        if is_default
+            && let Some(above) = self.slack().above
+            && all_per_s > above.get() * f64::from(self.shards)
+        {
+            self.pacing_slack_above =
+                Some(Rate::per_second(above.get() / f64::from(self.workloads_at_once())));
+        }
+    }
+
     /// Returns how long a message of an open phase may wait after its due time, so that one wake-up sends several. The
     /// wait counts in its latency. The default depends on what a wake-up costs on this machine, which the first call
     /// measures.
