@@ -118,6 +118,8 @@ pub struct Conclusion {
     /// Whether any subject acknowledged any of the measured load.
     #[serde(skip)]
     pub has_measured: bool,
+    /// Whether it is that of a capacity search.
+    is_search: bool,
 }
 
 /// How a run ended, the worst first. The exit code and the list of stored runs both say this.
@@ -171,9 +173,16 @@ impl Conclusion {
 
         let all_subjects = subjects.iter().chain(points.iter().flat_map(|point| &point.subjects));
         let is_measured = all_subjects.clone().any(|subject| subject.promise.is_some());
-        let judged = all_subjects.filter(|subject| whole.capacity.is_some() || !subject.is_yardstick);
-        let verdicts: Vec<Verdict> = judged.filter_map(|subject| subject.verdict).collect();
-        let unmet = unmet_objective(whole, &verdicts, is_measured);
+        let is_search = whole.capacity.is_some() || points.iter().any(|point| point.is_search);
+        let is_judged = |subject: &SubjectConclusion| is_search || !subject.is_yardstick;
+        let verdicts = match whole.profile.as_written["workloads"].as_object() {
+            Some(all) => workloads::verdicts_of_all(&points, all.len(), &is_judged),
+            None => all_subjects
+                .filter(|subject| is_judged(subject))
+                .filter_map(|subject| subject.verdict)
+                .collect(),
+        };
+        let unmet = unmet_objective(is_search, &verdicts, is_measured);
         // The stored verdicts know neither of a fault that never came nor of a value that has become unreadable.
         let is_unproven = findings
             .iter()
@@ -202,6 +211,7 @@ impl Conclusion {
             objective,
             gates,
             has_measured,
+            is_search,
         }
     }
 
@@ -226,10 +236,10 @@ fn has_measured(run: &Run) -> bool {
 }
 
 /// A search must find a rate for every subject. An objective needs one subject that meets it, and a yardstick is none.
-fn unmet_objective(whole: &Run, verdicts: &[Verdict], is_measured: bool) -> Option<Ending> {
+fn unmet_objective(is_search: bool, verdicts: &[Verdict], is_measured: bool) -> Option<Ending> {
     let missed = verdicts.contains(&Verdict::Missed).then_some(Ending::ObjectiveNotMet);
     let not_judged = verdicts.contains(&Verdict::NotJudged).then_some(Ending::ObjectiveNotJudged);
-    if whole.capacity.is_some() {
+    if is_search {
         return missed.or(not_judged);
     }
     let may_be_met = verdicts.contains(&Verdict::Met) || verdicts.contains(&Verdict::CutShort);

@@ -45,6 +45,7 @@ mod targets;
 mod terminal;
 mod traces;
 mod upgrades;
+mod workloads;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

@@ -50,7 +50,32 @@ fn a_limit_that_names_a_workload_leaves_the_others_alone() {
     assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory {gates}"))), 0);
     let asked = [1, 2].map(|number| point(&dir, number)["asked"].as_array().map(Vec::len));
     assert_eq!(asked, [Some(2), Some(1)]);
-    assert_exit(&queuebench(dir.path(), &words("report latest --gate *.*.export.p50<250ms")), 3);
+    let later = |point| {
+        queuebench(
+            dir.path(),
+            &["report", &format!("reports/runs/latest/points/{point}"), "--gate", "*.*.export.p50<250ms"],
+        )
+    };
+    assert_fails(&later(1), 2, "matches nothing");
+    assert_exit(&later(2), 3);
+}
+
+#[test]
+fn an_objective_is_met_only_if_every_workload_meets_it() {
+    let dir = with_profile(PLATFORM);
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --slo p50<250ms")));
+    assert_exit(&run, 3);
+    assert!(in_one_line(&run.stdout).contains("memory missed it in export"), "{}", text(&run.stdout));
+}
+
+#[test]
+fn a_limit_on_the_lag_counts_a_backlog_in_an_idle_phase_and_no_workload_that_only_publishes() {
+    let after =
+        "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '500ms'";
+    let dir = with_profile(&(PLATFORM.replace("'300B'", "'300B', groups = 0") + after));
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory --gate *.after.lag<5"))), 3);
+    let asked = [1, 2].map(|number| point(&dir, number)["asked"].as_array().map(Vec::len));
+    assert_eq!(asked, [None, Some(1)]);
 }
 
 #[test]
@@ -58,7 +83,7 @@ fn what_names_no_workload_is_refused_before_anything_starts() {
     let dir = with_profile(PLATFORM);
     for (flags, wanted) in [
         ("--gate *.*.payment.p99<1s", "the workloads payments, export"),
-        ("--gate *.calm.export.p99<1s", "matches nothing that is sent"),
+        ("--gate *.calm.export.p99<1s", "matches nothing that is measured"),
         ("--payload 1KiB", "workloads.payments.payload"),
         ("--rate 5/s", "phase.NAME.rates.payments"),
         ("--curve", "`queuebench capacity` scales"),
@@ -67,12 +92,17 @@ fn what_names_no_workload_is_refused_before_anything_starts() {
         let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory {flags}")));
         assert_fails(&run, 2, wanted);
     }
+    let plan = text(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory --dry-run"))).stdout);
+    assert!(plan.contains("200/s of payments and 100/s of export for 1s"), "{plan}");
 }
 
 #[test]
 fn a_sweep_reaches_the_key_of_one_workload() {
     let dir = with_profile(PLATFORM);
-    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends null --sweep phase.bulk.rates.export=10/s,30/s")));
+    let run = queuebench(
+        dir.path(),
+        &words(&format!("{RUN} --backends null --sweep phase.bulk.rates.export=10/s,30/s")),
+    );
     assert_exit(&run, 0);
     assert_eq!([1, 2, 3, 4].map(|number| received(&dir, number)), [300, 300, 10, 30].map(Some));
     let repeated = fs::read_to_string(dir.path().join("reports/runs/latest/points/4/profile.toml")).unwrap();
@@ -82,11 +112,12 @@ fn a_sweep_reaches_the_key_of_one_workload() {
 #[test]
 fn a_search_scales_all_rates_together_and_ends_where_one_workload_does() {
     let dir = with_profile(PLATFORM);
-    let search = "capacity --profile quick.toml --backends memory --slo p50<1s --from 100/s --step 500ms --limit 20s";
+    let search =
+        "capacity --profile quick.toml --backends memory --slo p50<1s --from 100/s --step 500ms --limit 20s";
     let run = queuebench(dir.path(), &words(search));
     assert_exit(&run, 0);
-    let [payments, export] =
-        [1, 2].map(|number| point(&dir, number)["capacity"]["subjects"][0]["highest_per_s"].as_f64().unwrap());
+    let [payments, export] = [1, 2]
+        .map(|number| point(&dir, number)["capacity"]["subjects"][0]["highest_per_s"].as_f64().unwrap());
     assert!((payments / export - 2.0).abs() < 1e-9 && export <= 50.0 + 1e-9, "{payments} and {export}");
     assert!(in_one_line(&run.stdout).contains("/s of export together"), "{}", text(&run.stdout));
 }
@@ -104,6 +135,11 @@ fn one_fault_hits_all_workloads_of_several_shards() {
         assert_eq!(trial["faults"].as_array().map(Vec::len), Some(1));
         assert!(trial["phases"][1]["end_to_end_us"]["max"].as_f64() > Some(0.9e6), "{}", trial["phases"][1]);
     }
+    let summary = text(&run.stdout);
+    assert!(!summary.contains("During bulk") && summary.contains("pause"), "{summary}");
     let figures = fs::read_to_string(dir.path().join("reports/runs/latest/summary.csv")).unwrap();
-    assert!(figures.contains("rss_peak") && !figures.contains("cpu_us_per_message"), "no cost is one workload's");
+    assert!(
+        figures.contains("rss_peak") && !figures.contains("cpu_us_per_message"),
+        "no cost is one workload's"
+    );
 }

@@ -130,18 +130,38 @@ impl Gate {
         Some(gate)
     }
 
-    /// Whether it says nothing about this run of one workload: it names another, or only phases in which this one is idle.
-    fn is_for_other_workloads(&self, run: &Run) -> bool {
+    /// Whether it limits something that a workload has. `subjects` are those of the run, and `phases` the workload's
+    /// measured ones, each with whether it sends in it. The gate must be without the workload's name.
+    ///
+    /// In a phase without messages, only an earlier backlog can be limited. A workload that only publishes has no consumers.
+    pub fn fits_workload(&self, subjects: &[&str], phases: &[(&str, bool)], only_publishes: bool) -> bool {
+        let is_about_backlog = matches!(self.target, Target::KeptUp(_))
+            || matches!(self.metric(), Some(Metric::Lag | Metric::DrainTime));
+        let mut has_sent = false;
+        let mut fitting = Vec::new();
+        for &(phase, sends) in phases {
+            has_sent |= sends;
+            if sends || has_sent && is_about_backlog {
+                fitting.push(phase);
+            }
+        }
+        !(only_publishes && self.needs_consumers()) && self.check_names(subjects, &fitting).is_ok()
+    }
+
+    /// Whether it says nothing about this run of one workload, because it names another or does not
+    /// [fit](Self::fits_workload) this one.
+    pub fn is_for_other_workloads(&self, run: &Run) -> bool {
         let Some(own) = run.profile.workload_name() else { return false };
         let Some(gate) = self.for_workload(own, &run.profile.workload_names()) else { return true };
-        let subjects = Vec::from_iter(run.subjects.iter().map(|subject| subject.name.as_str()));
+        // A gate on a subject that was skipped must still fail the run.
+        let skipped = run.skipped.iter().map(|skipped| skipped.subject.as_str());
+        let subjects =
+            Vec::from_iter(run.subjects.iter().map(|subject| subject.name.as_str()).chain(skipped));
         let measured = run.profile.phases.iter().filter(|phase| phase.is_measured);
-        let (idle, sending): (Vec<_>, Vec<_>) =
-            measured.map(|phase| phase.name.as_str()).partition(|phase| run.only_consumes_in(phase));
-        let names_it = gate.target != self.target;
-        !names_it
-            && gate.check_names(&subjects, &sending).is_err()
-            && gate.check_names(&subjects, &idle).is_ok()
+        let phases =
+            Vec::from_iter(measured.map(|phase| (phase.name.as_str(), !run.only_consumes_in(&phase.name))));
+        // A search has only its probes, whatever phases the profile has.
+        run.capacity.is_none() && !gate.fits_workload(&subjects, &phases, run.profile.only_publishes)
     }
 
     /// Whether it compares with a baseline.

@@ -200,6 +200,10 @@ impl Concluded {
                 {
                     CatchUp::NotKnown
                 }
+                // The backlog is not followed through a phase that sends nothing.
+                None if planned.last().is_some_and(|last| self.run.only_consumes_in(&last.name)) => {
+                    CatchUp::NotKnown
+                }
                 None => CatchUp::NotYet,
             },
         };

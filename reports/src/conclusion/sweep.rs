@@ -329,7 +329,13 @@ impl Sweep {
         let objective = self.objective();
         let judged =
             objective.iter().flat_map(|it| it.conditions.iter().map(|slo| (slo.metric(), it.phase.clone())));
-        self.measured(judged.chain(self.ranked().into_iter().map(|it| (it.metric, it.phase))))
+        let ranked = self.ranked().into_iter().map(|it| (it.metric, it.phase));
+        // The tables of workloads follow the phases.
+        if self.has_workloads() {
+            self.measured(ranked.chain(judged))
+        } else {
+            self.measured(judged.chain(ranked))
+        }
     }
 
     /// What the table of all points has: the leading figures, p50 and p99 beside a p95, the rate and the CPU.
@@ -345,7 +351,9 @@ impl Sweep {
                 }
                 _ => vec![metric],
             };
-            all.extend(metrics.into_iter().map(|metric| (metric, phase.clone())));
+            // With columns for every phase, there is no room for a p50.
+            let skipped = usize::from(self.has_workloads() && metrics.len() > 1);
+            all.extend(metrics.into_iter().skip(skipped).map(|metric| (metric, phase.clone())));
         }
         if let Some(Point { run, .. }) = self.points.iter().find(|point| point.is_measured()) {
             all.extend(

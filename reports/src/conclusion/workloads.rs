@@ -1,11 +1,14 @@
 //! Workloads that ran at the same time, and what the load of the others did to the latency of each.
 //!
-//! Each workload is a point of a sweep. A workload is compared with itself, between phases in which it has the same rate.
+//! Each workload is a point of a sweep. A workload is compared with itself, between phases in which it has the same rate and
+//! meets no fault.
 
-use queuebench_model::{Metric, TRIALS_MIN};
+use std::collections::BTreeMap;
+
+use queuebench_model::{Metric, TRIALS_MIN, Verdict};
 
 use super::{
-    Concluded, Subject,
+    Concluded, Conclusion, Subject, SubjectConclusion,
     statistics::{measured_as, median},
     sweep::{Point, Sweep},
 };
@@ -16,7 +19,7 @@ const LEVEL_FACTOR: f64 = 1.25;
 /// With fewer messages in a phase, a p99 is only the slowest one.
 const P99_MESSAGES_MIN: u64 = 100;
 
-/// A workload's latency in a phase in which the others send more, beside the phase in which they send least.
+/// A workload's latency in a phase in which the others send more, beside the earlier phase in which they send least.
 pub(crate) struct Interference<'s> {
     pub(crate) workload: &'s str,
     pub(crate) phase: String,
@@ -71,7 +74,37 @@ impl Effect {
     }
 }
 
+/// Returns the verdicts on the objective, one for each subject that `is_judged` and each swept value. A subject meets it only
+/// if all of so many `workloads` do. `points` are in the order of the sweep.
+pub(super) fn verdicts_of_all(
+    points: &[Conclusion],
+    workloads: usize,
+    is_judged: &dyn Fn(&SubjectConclusion) -> bool,
+) -> Vec<Verdict> {
+    let swept_values = (points.len() / workloads.max(1)).max(1);
+    let mut worst = BTreeMap::new();
+    for (index, point) in points.iter().enumerate() {
+        for subject in point.subjects.iter().filter(|subject| is_judged(subject)) {
+            let Some(verdict) = subject.verdict else { continue };
+            let known = worst.entry((index % swept_values, &subject.name)).or_insert(verdict);
+            // A miss decides, whatever the other workloads leave open.
+            *known = if [*known, verdict].contains(&Verdict::Missed) {
+                Verdict::Missed
+            } else {
+                verdict.max(*known)
+            };
+        }
+    }
+    worst.into_values().collect()
+}
+
 impl Sweep {
+    /// Yields the points that ran at the same time as `point`, with itself.
+    pub(crate) fn at_once_with<'s>(&'s self, point: &'s Point) -> impl Iterator<Item = &'s Point> {
+        let swept = point.values.len() - usize::from(self.has_workloads());
+        self.points.iter().filter(move |other| other.values[..swept] == point.values[..swept])
+    }
+
     /// Whether its last axis is that of a profile's workloads.
     pub(crate) fn has_workloads(&self) -> bool {
         self.each().all(|run| run.profile.workload_name().is_some())
@@ -87,12 +120,14 @@ impl Sweep {
         let mut all = Vec::new();
         for point in &self.points {
             let sending = sending_phases(&point.run);
-            for busy in &sending {
+            for (index, busy) in sending.iter().enumerate() {
                 let has_same_rate = |phase: &&String| rate_in(&point.run, phase) == rate_in(&point.run, busy);
                 let of_others = |phase: &str| self.offered_by_others(point, phase);
-                // Of equals this takes the first, which no backlog of the busy phase has reached.
-                let calm =
-                    sending.iter().filter(has_same_rate).min_by(|a, b| of_others(a).total_cmp(&of_others(b)));
+                // A later phase may still have the backlog of the busy one.
+                let calm = sending[..index]
+                    .iter()
+                    .filter(has_same_rate)
+                    .min_by(|a, b| of_others(a).total_cmp(&of_others(b)));
                 if let Some(calm) = calm
                     && of_others(busy) > LEVEL_FACTOR * of_others(calm)
                 {
@@ -116,10 +151,11 @@ impl Sweep {
     }
 }
 
-/// The measured phases in which a workload has a planned rate.
+/// The measured phases in which a workload has a planned rate, and no fault would explain a change.
 fn sending_phases(run: &Concluded) -> Vec<String> {
     let mut phases = run.measured_phases();
     phases.retain(|phase| !run.run.only_consumes_in(phase) && rate_in(run, phase).is_some());
+    phases.retain(|phase| run.subjects.iter().all(|subject| !subject.row(phase).conditions.had_fault()));
     phases
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct Sentences {
     /// What was lost, broke a promise, failed a gate or was cut short, the gravest first.
     pub(crate) first: Vec<Line>,
     /// The answer to the run's question.
-    reply: Vec<Line>,
+    pub(super) reply: Vec<Line>,
     /// Whether the reply begins with the verdict on an objective.
     has_verdict: bool,
     /// Who did not carry the load and who did, if the reply had no room for it. It follows the reply all the same.

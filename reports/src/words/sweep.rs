@@ -138,13 +138,22 @@ impl Sweep {
 
     fn objectives(&self) -> Vec<(Topic, String)> {
         let Some(objective) = self.objective() else { return Vec::new() };
-        let verdict = |point: &Point, name: &str| point.about(name)?.verdict;
+        let own = |point: &Point, name: &str| point.about(name)?.verdict;
+        // One workload that meets it is not worth a word while another does not.
+        let verdict = |point: &Point, name: &str| {
+            let mut at_once = self.at_once_with(point).filter_map(|other| own(other, name));
+            match own(point, name) {
+                Some(Verdict::Met) if at_once.any(|verdict| verdict != Verdict::Met) => None,
+                verdict => verdict,
+            }
+        };
         let [mut met, mut missed, mut open, mut cut]: [IndexMap<_, Vec<&str>>; 4] = Default::default();
         for name in self.subjects() {
             let places =
                 |wanted| self.places(|point| point.is_measured() && verdict(point, name) == Some(wanted));
             // Only a miss at every point shows that it is met at none.
-            if self.points.iter().all(|point| verdict(point, name) == Some(Verdict::Missed)) {
+            let misses_all = self.points.iter().all(|point| verdict(point, name) == Some(Verdict::Missed));
+            if misses_all && !self.is_of_workloads() {
                 met.entry("at no point".to_owned()).or_default().push(name);
             } else if let Some(at) = places(Verdict::Met) {
                 met.entry(at).or_default().push(name);

@@ -326,7 +326,7 @@ impl Journal {
         let record = &mut self.record;
         record.warnings.extend(record.subjects.iter().flat_map(remote::clock_warnings));
         // An interrupted run may lack the figures of a gate, which is no failure of its own.
-        if let Err(error) = gates.ask(record)
+        if let Err(error) = gates.of_workload(record).ask(record)
             && !is_interrupted
         {
             self.failures.push(error.to_string());

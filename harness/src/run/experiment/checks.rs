@@ -140,13 +140,14 @@ pub(super) fn check_gates(
     let each = profile.each_workload();
     for gate in &gates.gates {
         let fits = |(name, own): (&&str, &Profile)| {
-            let sending = own.phases.iter().filter(|phase| phase.measured && !phase.only_consumes());
-            let phases = Vec::from_iter(sending.map(|phase| phase.name.as_str()));
-            gate.for_workload(name, &all).is_some_and(|gate| gate.check_names(&names, &phases).is_ok())
+            let measured = own.phases.iter().filter(|phase| phase.measured);
+            let phases = Vec::from_iter(measured.map(|phase| (phase.name.as_str(), !phase.only_consumes())));
+            let gate = gate.for_workload(name, &all);
+            gate.is_some_and(|gate| gate.fits_workload(&names, &phases, own.workload.groups == 0))
         };
         if !all.iter().zip(&each).any(fits) {
             return Err(Usage::new(format!(
-                "gate \"{gate}\" matches nothing that is sent: there are the systems {}, the phases {} and the workloads {}; \
+                "gate \"{gate}\" matches nothing that is measured: there are the systems {}, the phases {} and the workloads {}; \
                  want SYSTEM.PHASE.WORKLOAD.METRIC",
                 names.join(", "),
                 phases.join(", "),

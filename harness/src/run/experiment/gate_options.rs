@@ -78,6 +78,6 @@ pub(crate) fn needs_baseline(gate: &str) -> bool {
 pub(crate) fn needs_a_point(what: &str, sweep: &Path) -> Usage {
     let path = sweep.display();
     Usage::new(format!(
-        "{path} is a sweep, and {what} takes one of its points, like {path}/{POINTS_FOLDER}/1"
+        "{path} is a sweep or has several workloads, and {what} takes one of its points, like {path}/{POINTS_FOLDER}/1"
     ))
 }

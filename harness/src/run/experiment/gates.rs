@@ -102,8 +102,15 @@ impl Gates {
         }
         let mut run = record.clone();
         // No trial helps a gate that does not fit. The end of the run reports it.
-        let _ = self.ask(&mut run);
+        let _ = self.of_workload(record).ask(&mut run);
         open_limits(run)
+    }
+
+    /// Leaves out the gates that are for other workloads than that of this run, if it is one of several.
+    pub(crate) fn of_workload(&self, run: &Run) -> Self {
+        let mut own = self.clone();
+        own.gates.retain(|gate| !gate.is_for_other_workloads(run));
+        own
     }
 
     /// Adds the gates to a run, beside those that it has.

@@ -48,7 +48,7 @@ pub(crate) struct Point {
     pub(crate) has_own_defaults: bool,
     pub(crate) objective: Option<Objective>,
     /// In its place, that of each of several workloads.
-    pub(crate) objectives_of_workloads: Vec<Objective>,
+    pub(crate) objectives_of_workloads: Vec<Option<Objective>>,
     /// The search for the highest rate at which the objective still holds. Its time limit is that of one subject.
     pub(crate) headroom: Option<CapacityTask>,
     pub(crate) curve: Option<CurveTask>,

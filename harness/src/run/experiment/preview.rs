@@ -122,6 +122,11 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
 fn describe_phase(phase: &Phase) -> String {
     let rate = match (&phase.rate, phase.model, phase.in_flight) {
         (Some(shape), Model::Open, _) => describe_rate(shape),
+        (None, Model::Open, _) => {
+            let each =
+                phase.rates.iter().map(|(workload, shape)| format!("{} of {workload}", describe_rate(shape)));
+            Vec::from_iter(each).join(" and ")
+        }
         (_, _, Some(count)) => format!("top speed with {count} in flight"),
         (_, _, None) => "top speed".to_owned(),
     };

@@ -316,7 +316,8 @@ impl Request {
         // Gives the subjects the values of `--at`, `--allow-harm` and `--replicas`.
         self.servers.apply(profile, subjects)?;
         systems::warn_of_bare_queues(profile, subjects, remarks);
-        let groups = self.load.value("groups").unwrap_or(profile.workload.groups);
+        let of_workloads = profile.workloads.values().map(|workload| workload.groups).max();
+        let groups = self.load.value("groups").or(of_workloads).unwrap_or(profile.workload.groups);
         if groups == 0 {
             checks::check_limits_without_consumers(gates, &self.question.slo)?;
         }

@@ -24,7 +24,7 @@ pub(crate) fn split(axes: &[Axis], points: Vec<Point>) -> anyhow::Result<(Vec<Ax
             profile.note_length_of_trace()?;
             profile.share_pacing_slack(all_per_s);
             let values = [&point.values[..], &names[index..=index]].concat();
-            let objective = point.objectives_of_workloads.get(index).cloned();
+            let objective = point.objectives_of_workloads.get(index).cloned().flatten();
             by_workload[index].push(Point { values, profile, objective, ..point.clone() });
         }
     }
@@ -78,7 +78,9 @@ pub(super) fn ask(questions: &Questions<'_>, point: &mut Point) -> Result<(), Us
     })?;
     for mut profile in point.profile.each_workload() {
         profile.take_lengths_from_files().map_err(|error| Usage::new(error.to_string()))?;
-        point.objectives_of_workloads.extend(super::question::objective(&options.slo, &profile)?);
+        let mut conditions = options.slo.clone();
+        conditions.retain(|slo| profile.workload.groups > 0 || !slo.needs_consumers());
+        point.objectives_of_workloads.push(super::question::objective(&conditions, &profile)?);
     }
     Ok(())
 }

@@ -18,9 +18,6 @@ pub fn ask(run: &mut Run, gates: &[Gate], baseline: Option<Run>) -> Result<(), G
     let baseline = baseline.map(Concluded::from_run);
     let mut first_error = None;
     for gate in gates {
-        if gate.is_for_other_workloads(run) {
-            continue;
-        }
         let mut asked = AskedGate { strict: gate.is_strict, ..AskedGate::new(&gate.text) };
         match gate.places(run).and_then(|_| figures_of_baseline(run, gate, gates, baseline.as_ref())) {
             Ok(figures) => asked.baseline = figures,

@@ -26,13 +26,13 @@ impl Sections<'_> {
         }
         let end_to_end = !self.run.profile.only_publishes;
         let mut bands = self.bands(&shown);
+        bands.retain(|band| band.ink == Ink::Fault);
         // Every second phase is shaded, so that the reader sees where each begins. Faults need their own bands more.
-        if bands.iter().all(|band| band.ink != Ink::Fault) {
+        if bands.is_empty() {
             let measured = shown[0].1.phases.iter().filter(|phase| phase.measured);
             for Phase { name, start_s, end_s, .. } in measured.skip(1).step_by(2) {
                 bands.push(Band { start_s: *start_s, end_s: *end_s, label: name.clone(), ink: Ink::Phase });
             }
-            bands.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         }
         let timeline = |tick, metric, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
             let lines = shown.iter().map(|(subject, trial)| {

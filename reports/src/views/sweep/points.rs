@@ -42,6 +42,9 @@ pub(super) fn table(sweep: &Sweep, columns: &[(Measure, Scale)], palette: &Palet
     let column = |(measure, scale): &(Measure, Scale)| {
         context! {
             title => match measure.metric {
+                Metric::EndToEndP95 if sweep.has_workloads() => format!("p95 in {}", measure.phase),
+                Metric::EndToEndP99 if sweep.has_workloads() => format!("p99 in {}", measure.phase),
+                _ if sweep.has_workloads() => capitalized(&sweep.title(measure)),
                 // They stand on both sides of the p95, whose heading says the rest.
                 Metric::EndToEndP50 | Metric::ResponseP50 => "p50".to_owned(),
                 Metric::EndToEndP99 | Metric::ResponseP99 => "p99".to_owned(),

@@ -84,8 +84,8 @@ impl Sweep {
 
     /// A sentence on each subject's settings.
     fn settings(&self, fold: fn(&Subject) -> Option<String>) -> Vec<String> {
-        let sentence =
-            |name: &str| Some(format!("{name} at its first point: {}.", self.settings_of(name, fold)?));
+        let place = if self.is_of_workloads() { "" } else { " at its first point" };
+        let sentence = |name: &str| Some(format!("{name}{place}: {}.", self.settings_of(name, fold)?));
         self.subjects().into_iter().filter_map(sentence).collect()
     }
 

@@ -5,8 +5,11 @@ use crate::{
         sweep::{Point, Sweep},
         workloads::{Effect, Interference},
     },
-    text::{Scale, and, rate},
-    words::columns::CapacityCell,
+    text::{Scale, and, capitalized, rate},
+    words::{
+        answer::{Line, sentences},
+        columns::CapacityCell,
+    },
 };
 
 impl Sweep {
@@ -16,8 +19,15 @@ impl Sweep {
             return self.subjects().into_iter().filter_map(|name| self.carried_together(name)).collect();
         }
         let mut sentences = Vec::from_iter(self.interferences().iter().map(interference_sentence));
-        if sentences.is_empty() {
-            sentences.extend(self.points.iter().filter_map(latency_sentence));
+        // The tables have only latencies, so a fault, a backlog or a top speed needs the words of the workload's own report.
+        let has_compared = !sentences.is_empty();
+        for point in &self.points {
+            let (of_events, _) = point.run.ranking_metrics();
+            let has_more = !of_events.is_empty() || point.run.throughput_phase().is_some();
+            let has_fault = point.run.subjects.iter().any(|subject| subject.faults().next().is_some());
+            if !has_compared || has_more || has_fault {
+                sentences.extend(own_sentence(point));
+            }
         }
         sentences
     }
@@ -41,18 +51,11 @@ impl Sweep {
     }
 }
 
-/// For workloads whose phases show no effect of one on another, like `payments has a p95 of 2 ms on nats.`
-fn latency_sentence(Point { run, values, .. }: &Point) -> Option<String> {
-    let phase = run.latency_phase()?;
-    let metric = run.latency_metric(&phase);
-    let mut clauses = Vec::new();
-    for subject in &run.subjects {
-        if let Some(us) = subject.median(&phase, metric) {
-            clauses.push(format!("{} on {}", Scale::alone(metric.unit(), us), subject.name));
-        }
-    }
-    clauses.first()?;
-    Some(format!("In {phase}, {} has a p95 of {}.", values.last()?, and(&clauses)))
+/// The first reply of a workload's own report, like `For payments: At 50/s, nats has the lowest p95.`
+fn own_sentence(Point { run, values, .. }: &Point) -> Option<String> {
+    let said = sentences(run);
+    let Line { result, rest, .. } = said.reply.first()?;
+    Some(format!("For {}: {}{rest}", values.last()?, capitalized(result)))
 }
 
 /// Like `During bulk, the p99 of payments rises from 7 ms to 21 ms on redis, and stays level on nats.`

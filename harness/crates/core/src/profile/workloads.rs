@@ -159,7 +159,7 @@ fn check_phase(profile: &Profile, phase: &Phase, number: &str, rules: &mut Rules
     );
     match phase.model {
         Model::Open => {
-            let message = format!("is open, so the phase needs {example}");
+            let message = format!("is open, so the phase needs {example}; for a pause, write \"0/s\"");
             rules.require(!phase.rates.is_empty(), &["phase", number, "model"], &message);
         }
         Model::Closed => rules.require(
