@@ -119,6 +119,7 @@ pub struct Conclusion {
     #[serde(skip)]
     pub has_measured: bool,
     /// Whether it is that of a capacity search.
+    #[serde(skip)]
     is_search: bool,
 }
 

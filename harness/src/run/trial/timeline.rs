@@ -226,12 +226,12 @@ impl<'a> Timeline<'a> {
         upgrades
     }
 
-    /// Moves the faults, upgrades and node failures into the trial's record, and computes what the faults cost. Also
+    /// Copies the faults, upgrades and node failures into the record of a workload, and computes what the faults cost. Also
     /// notes there if an upgrade failed, or a fault began only after the load.
     pub(crate) fn add_to_record(&self, trial: &mut Trial) {
         let too_late = self.first_after_the_load(trial);
         // Append, since the record may already have faults: the shard itself kills the workers of a user's program.
-        trial.faults.append(&mut self.recorded.lock());
+        trial.faults.extend_from_slice(&self.recorded.lock());
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         // The shard records the upgrades with their latencies, unless its load ended before they were over.
         if trial.upgrades.is_empty() {
@@ -244,7 +244,7 @@ impl<'a> Timeline<'a> {
                 cost.election_timeout_s = Some(timeout.as_secs_f64());
             }
         }
-        trial.deaths = std::mem::take(&mut *self.failovers.lock());
+        trial.deaths.clone_from(&self.failovers.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
         if let Some(failure) = trial.upgrades.iter().find_map(Upgrade::failure) {
             trial.add_fact(Fact::Unproven(failure));
