@@ -170,11 +170,11 @@ fn stored_profiles_keep_their_keys_in_order() {
     );
     assert_eq!(
         names::<Workload>().unwrap().join(" "),
-        "payload message topics producers consumers groups partitions keys message_ids stamp trace"
+        "payload message topics producers consumers groups partitions keys message_ids stamp trace consumer"
     );
     assert_eq!(
         names::<Phase>().unwrap().join(" "),
-        "name model rate arrivals in_flight duration measured drain_first consumers end_after_drain operation payload keys"
+        "name model rate rates arrivals in_flight duration measured drain_first consumers end_after_drain operation payload keys"
     );
 }
 
@@ -184,11 +184,9 @@ fn a_changed_workload_still_needs_one_kind_of_body() {
     let mut neither = both.clone();
     both.workload.message = Some(MessageSource::default());
     neither.workload.payload = None;
-    for (profile, wanted) in
-        [(both, "`workload` needs either `payload` or `message`"), (neither, "`workload` is missing")]
-    {
+    for profile in [both, neither] {
         let error = profile.check().unwrap_err().to_string();
-        assert!(error.contains(wanted), "{error}");
+        assert!(error.contains("`workload` needs either `payload` or `message`"), "{error}");
     }
 }
 

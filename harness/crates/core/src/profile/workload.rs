@@ -85,7 +85,7 @@ impl Workload {
     }
 
     pub(super) fn is_absent(&self) -> bool {
-        self.payload.is_none() && self.message.is_none()
+        *self == Self::absent()
     }
 
     /// Reads a table that has exactly one of `payload` and `message`.
