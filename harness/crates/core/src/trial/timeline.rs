@@ -54,7 +54,31 @@ pub(super) fn build_for_phases(
         };
         timelines.push(timeline);
     }
+    if timelines.iter().flatten().all(lies_in_stall) {
+        timelines.iter_mut().flatten().for_each(count_all_waits_as_backlog);
+    }
     timelines
+}
+
+/// Whether nothing was acknowledged during the phase, and its messages then ended together. Those of a subject that is
+/// only slow end as far apart as they were due.
+fn lies_in_stall(timeline: &Timeline) -> bool {
+    let slices = &timeline.responses.slices;
+    let mut filled = timeline.slices.iter().zip(slices).filter(|(_, waits)| waits.count > 0);
+    let (Some((first, first_waits)), Some((last, last_waits))) = (filled.next(), filled.next_back()) else {
+        return false;
+    };
+    let fall_s = (first_waits.min_us - last_waits.min_us) / 1e6;
+    slices.iter().all(|waits| waits.done == 0) && fall_s > (last.end_s - first.end_s) / 2.0
+}
+
+/// If every message of a trial met a stall, even its shortest wait is not the way of a message.
+fn count_all_waits_as_backlog(timeline: &mut Timeline) {
+    let tracks = [Some(&mut timeline.responses), timeline.deliveries.as_mut(), timeline.taken.as_mut()];
+    for track in tracks.into_iter().flatten() {
+        track.usual_wait_us = 0.0;
+        track.done = track.slices.iter().map(|waits| waits.done).sum();
+    }
 }
 
 /// Cuts each phase that was begun into slices; `None` for a closed one, and for one that sends nothing.
@@ -381,6 +405,20 @@ mod tests {
         let slices = build_tracks(&threads, &[sliced], &grid, 1, Until::Answered).remove(0).unwrap().slices;
         let by_half_second = Vec::from_iter(slices.iter().skip(1).step_by(2).map(|waits| waits.backlog));
         assert_eq!(by_half_second, [0, 0, 0, 0, 50, 100, 150, 150]);
+    }
+
+    #[test]
+    fn a_stall_ends_its_messages_together_and_a_slow_subject_does_not() {
+        let timeline = |waits_s: [f64; 2]| Timeline {
+            slices: vec![Slice { end_s: 1.0, due: 100 }, Slice { end_s: 2.0, due: 100 }],
+            responses: Track {
+                slices: waits_s.map(|s| Waits { count: 100, min_us: s * 1e6, ..Waits::default() }).into(),
+                ..Track::default()
+            },
+            ..Timeline::default()
+        };
+        assert!(lies_in_stall(&timeline([3.0, 2.0])));
+        assert!(!lies_in_stall(&timeline([3.0, 3.0])));
     }
 
     #[test]
