@@ -69,6 +69,15 @@ fn an_objective_is_met_only_if_every_workload_meets_it() {
 }
 
 #[test]
+fn an_objective_judges_a_workload_that_only_publishes_by_its_response_time() {
+    let dir = with_profile(&PLATFORM.replace("'300B'", "'300B', groups = 0"));
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --slo p50<1us")));
+    assert_exit(&run, 3);
+    assert!(in_one_line(&run.stdout).contains("missed it in every workload"), "{}", text(&run.stdout));
+    assert!(point(&dir, 1).to_string().contains("response_p50_us<1us"));
+}
+
+#[test]
 fn a_limit_on_the_lag_counts_a_backlog_in_an_idle_phase_and_no_workload_that_only_publishes() {
     let after =
         "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '500ms'";
@@ -142,4 +151,16 @@ fn one_fault_hits_all_workloads_of_several_shards() {
         figures.contains("rss_peak") && !figures.contains("cpu_us_per_message"),
         "no cost is one workload's"
     );
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_workload_that_sends_only_during_a_stall_has_no_throughput() {
+    let fault = "[[fault]]\nkind = 'pause'\nat = '300ms'\nduration = '2s'\n";
+    let after = "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '2s'\n";
+    let dir = with_profile(&format!("{PLATFORM}{after}{fault}"));
+    let gate = "--gate *.bulk.export.kept_up==1";
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native {gate}"))), 3);
+    let bulk = &point(&dir, 2)["subjects"][0]["trials"][0]["phases"][1];
+    assert_eq!([bulk["achieved_per_s"].as_f64(), bulk["received_per_s"].as_f64()], [Some(0.0); 2]);
 }

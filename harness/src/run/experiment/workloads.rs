@@ -3,6 +3,7 @@
 //! In the run's folder the workloads are the last axis of a sweep. So each has a complete record, and is judged by itself.
 
 use queuebench_harness::profile::{Profile, RateShape};
+use queuebench_reports::gate::Slo;
 use queuebench_reports::sweep::{AXES_MAX, Axis, POINTS_MAX};
 
 use super::point::Point;
@@ -79,7 +80,11 @@ pub(super) fn ask(questions: &Questions<'_>, point: &mut Point) -> Result<(), Us
     for mut profile in point.profile.each_workload() {
         profile.take_lengths_from_files().map_err(|error| Usage::new(error.to_string()))?;
         let mut conditions = options.slo.clone();
-        conditions.retain(|slo| profile.workload.groups > 0 || !slo.needs_consumers());
+        if profile.workload.groups == 0 {
+            // Its messages end with their acknowledgement, so a latency of the objective is its response time.
+            conditions = conditions.iter().map(Slo::for_operations).collect();
+            conditions.retain(|slo| !slo.needs_consumers());
+        }
         point.objectives_of_workloads.push(super::question::objective(&conditions, &profile)?);
     }
     Ok(())

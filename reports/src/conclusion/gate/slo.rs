@@ -10,19 +10,29 @@ use queuebench_model::{
 use crate::conclusion::limit::Measure;
 
 /// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Slo {
     text: String,
     metric: Metric,
     operator: Operator,
     limit: f64,
+    /// Whether the text, as it was typed, names a figure of consumers.
+    needs_consumers: bool,
+}
+
+/// A condition is the same however it was typed.
+impl PartialEq for Slo {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
 }
 
 impl Slo {
     fn new(text: &str, metric: Metric, operator: Operator, limit: f64) -> Self {
+        let needs_consumers = super::names_consumers(text, metric);
         // The text has the metric's full key however it was typed, so that every output says what is judged.
         let name = text.split(condition::SIGNS).next().unwrap_or_default().trim_end();
-        Self { text: text.replacen(name, &metric.key(), 1), metric, operator, limit }
+        Self { text: text.replacen(name, &metric.key(), 1), metric, operator, limit, needs_consumers }
     }
 
     /// The metric that the objective limits.
@@ -38,7 +48,7 @@ impl Slo {
 
     /// Whether it asks for a figure of consumers by name. A bare `p95` also fits a load that only publishes.
     pub fn needs_consumers(&self) -> bool {
-        super::names_consumers(&self.text, self.metric)
+        self.needs_consumers
     }
 
     /// The limit, in the record's unit.
