@@ -156,7 +156,8 @@ impl Sections<'_> {
         }
         for (_, trial) in shown.iter().take(1) {
             for phase in &trial.phases {
-                if trial.backlog.is_some() && !self.run.consumes_in(&phase.name) {
+                let could_consume = trial.backlog.is_some() && !self.run.profile.only_publishes;
+                if could_consume && !self.run.consumes_in(&phase.name) {
                     all.push(Band::new(phase.start_s, phase.end_s, "no consumers", Ink::Fault));
                 } else if !phase.measured {
                     all.push(Band::new(phase.start_s, phase.end_s, "", Ink::Phase));
