@@ -157,7 +157,8 @@ fn one_fault_hits_all_workloads_of_several_shards() {
 #[ignore = "needs NATS"]
 fn a_workload_that_sends_only_during_a_stall_has_no_throughput() {
     let fault = "[[fault]]\nkind = 'pause'\nat = '300ms'\nduration = '2s'\n";
-    let after = "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '2s'\n";
+    let after =
+        "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '2s'\n";
     let dir = with_profile(&format!("{PLATFORM}{after}{fault}"));
     let gate = "--gate *.bulk.export.kept_up==1";
     assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native {gate}"))), 3);

@@ -7,7 +7,7 @@ use crate::{
     },
     text::{Scale, and, capitalized, rate},
     words::{
-        answer::{Line, sentences},
+        answer::{Line, sentences, slo_words},
         columns::CapacityCell,
     },
 };
@@ -32,22 +32,23 @@ impl Sweep {
         sentences
     }
 
-    /// Like `nats carries 770/s of payments and 1,630/s of export together.`
+    /// Like `nats carries 770/s of payments and 1,630/s of export together, with end to end p99 < 50ms.`
     fn carried_together(&self, name: &str) -> Option<String> {
+        let objective = slo_words(self.each().next()?.capacity.as_ref()?);
         let mut parts = Vec::new();
         let mut is_lower_bound = false;
         for Point { run, values, .. } in &self.points {
             let found = run.capacity.as_ref()?.subjects.iter().find(|found| found.subject == name)?;
             let Some(per_s) = found.highest_per_s else {
                 return Some(format!(
-                    "{name} holds the objective for all workloads at no rate that was tried."
+                    "{name} holds {objective} for all workloads at no rate that was tried."
                 ));
             };
             is_lower_bound |= CapacityCell::for_subject(run, run.subject(name)?)?.is_lower_bound;
             parts.push(format!("{}/s of {}", rate(per_s), values.last()?));
         }
         let bound = if is_lower_bound { "at least " } else { "" };
-        Some(format!("{name} carries {bound}{} together.", and(&parts)))
+        Some(format!("{name} carries {bound}{} together, with {objective}.", and(&parts)))
     }
 }
 
