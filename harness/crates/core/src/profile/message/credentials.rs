@@ -26,10 +26,29 @@ const PARTS: [&str; 18] = [
 /// They mark a credential only as whole words, since `author` and `design` are none.
 const WORDS: [&str; 6] = ["auth", "oauth", "pass", "pwd", "session", "sig"];
 
+/// Vendors name their API keys freely, as in `X-Functions-Key`. So any key is a credential, unless it follows one of these.
+const PLAIN_KEYS: [&str; 14] = [
+    "business",
+    "cache",
+    "correlation",
+    "dedup",
+    "deduplication",
+    "group",
+    "idempotency",
+    "message",
+    "ordering",
+    "partition",
+    "primary",
+    "routing",
+    "shard",
+    "sort",
+];
+
 /// Whether a header of this name holds a credential, as `Authorization` and `x-api-key` do.
 pub fn is_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let words: Vec<&str> = name.split(|c: char| !c.is_ascii_alphanumeric()).collect();
     let joined = words.concat();
-    PARTS.iter().any(|part| joined.contains(part)) || words.iter().any(|word| WORDS.contains(word))
+    let is_key = matches!(words[..], [.., kind, "key"] if !PLAIN_KEYS.contains(&kind));
+    is_key || PARTS.iter().any(|part| joined.contains(part)) || words.iter().any(|word| WORDS.contains(word))
 }

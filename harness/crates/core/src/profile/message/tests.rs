@@ -284,6 +284,7 @@ fn only_credentials_are_masked() {
         ("X-Hub-Signature-256", "a", "***"),
         ("request-token", "{{uuid}}", "{{uuid}}"),
         ("author", "a", "a"),
+        ("X-Functions-Key", "a", "***"),
         ("Idempotency-Key", "a", "a"),
     ] {
         let source = MessageSource {
