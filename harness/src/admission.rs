@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use queuebench_harness::envelope::is_of_a_run;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::service::{ServiceConfig, check_names};
+use queuebench_harness::subject::service::{ServiceConfig, check_names, check_url};
 use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest};
 use queuebench_model::{Durability, DurabilityFacts, Fact, Settings, Subject, Trial};
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
@@ -81,7 +81,12 @@ pub(crate) async fn admit(
         admission.judge_store(&findings, request);
     }
     if let Ok(ClientSettings::Service { config, queue }) = ClientSettings::from_json(config) {
-        admission.examine_service(&config, &queue, request, profile).await;
+        if let Err(reason) = check_url(&config).await {
+            admission.refusal = Some(reason);
+            admission.is_misnamed = true;
+        } else if let Some(queue) = queue {
+            admission.examine_service(&config, &queue, request, profile).await;
+        }
     }
     if let Some(queue) = queue_of(config) {
         admission.examine_queue(&queue, request, profile, is_given).await;

@@ -30,7 +30,7 @@ fn common(command: &str) -> Option<&'static str> {
         "compare pipeline" => "backends rate slo profile processors soak sweep trials",
         "compare kv" => "backends rate slo profile replicas faults sweep trials",
         "run" => "rate slo sweep trials at gate dry-run",
-        "load" => "at to message group results match rate duration slo dry-run",
+        "load" => "at to url message group results match rate duration slo dry-run",
         "capacity" => "slo backends payload work consumers profile durability to",
         "backends" => "at json",
         _ => return None,
@@ -79,6 +79,7 @@ fn examples(command: &str) -> &'static [&'static str] {
         "load" => &[
             "--to orders --group billing --message order.json --rate 500",
             "--to in --message a.json --results out --match key --rate 50",
+            "--url http://127.0.0.1:8080/orders --message a.json --rate 50",
         ],
         "capacity" => {
             &["--slo 'p99<10ms' --backends nats,kafka", "--slo 'p99<1s' --work 20ms --consumers 16"]

@@ -263,7 +263,10 @@ impl TrialBar {
                 format!("{} missing, which breaks no guarantee", trial.delivery.lost)
             }
             Outcome::Kept if trial.has_results() => "✓ no result missing".to_owned(),
-            Outcome::Kept if trial.service.is_some() => "the group has consumed all messages".to_owned(),
+            Outcome::Kept if let Some(service) = &trial.service => match service.group {
+                Some(_) => "the group has consumed all messages".to_owned(),
+                None => "only responses were measured".to_owned(),
+            },
             Outcome::Kept => "✓ guarantee kept".to_owned(),
             Outcome::NotVerified(cause) => format!("? not verified: {cause}"),
             _ => format!("✗ {}", trial.delivery.violations.join(", ")),

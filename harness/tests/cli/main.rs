@@ -29,6 +29,7 @@ mod private;
 mod process;
 mod programs;
 mod released;
+mod requests;
 mod rounds;
 mod schema;
 mod series;

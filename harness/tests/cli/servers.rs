@@ -26,6 +26,7 @@ mod service;
 mod service_brokers;
 mod service_on_kafka;
 mod service_on_nats;
+mod service_over_http;
 mod service_stages;
 mod stages;
 mod tokens;

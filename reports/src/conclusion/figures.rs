@@ -63,7 +63,13 @@ impl<'r> Figures<'r> {
 
     /// A broker acknowledges whatever the service behind it does. So a service responds when it has finished a message.
     fn own(&self, metric: Metric) -> Metric {
-        if self.kind.is_behind_broker && self.has_deliveries() { metric.for_service() } else { metric }
+        // A service with a URL has a response time of its own.
+        let is_its_own = self.kind.has_url && metric.is_latency();
+        if self.kind.is_service && self.has_deliveries() && !is_its_own {
+            metric.for_service()
+        } else {
+            metric
+        }
     }
 
     pub(super) fn read(&self, trial: &Trial, phase: &Phase, metric: Metric) -> Reading {

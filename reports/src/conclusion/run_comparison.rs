@@ -58,7 +58,7 @@ fn in_phase(
     let metrics = if searched { &[Metric::Throughput] } else { metrics };
     // What a service's broker acknowledges, and how soon, says nothing of the service.
     let own = metrics.iter().filter_map(|&metric| match metric {
-        _ if searched || !b.kind.is_behind_broker => Some(metric),
+        _ if searched || !b.kind.is_service => Some(metric),
         Metric::Throughput => Some(Metric::Received),
         _ => (!metric.is_response_time()).then_some(metric),
     });

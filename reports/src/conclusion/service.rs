@@ -1,6 +1,6 @@
 //! What the trials show of somebody's service.
 
-use queuebench_model::{Arrivals, GroupFigures, KeptUp, ResultFigures, ServiceFigures, Subject};
+use queuebench_model::{Arrivals, GroupFigures, HttpFigures, KeptUp, ResultFigures, ServiceFigures, Subject};
 use serde::Serialize;
 
 use super::{VerdictTable, statistics::median};
@@ -45,6 +45,7 @@ impl Service {
         };
         let catch_up_s = time_s(|one| one.catch_up_s);
         let figures = ServiceFigures {
+            http: all.iter().filter_map(|one| one.http.clone()).reduce(HttpFigures::merged),
             group: group(&Vec::from_iter(all.iter().filter_map(|one| one.group.as_ref()))),
             results: all.iter().filter_map(|one| one.results.clone()).reduce(add_results),
             stages: (0..all[0].stages.len())

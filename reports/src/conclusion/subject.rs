@@ -178,7 +178,9 @@ impl DeliveryState {
             _ if subject.total(|stage| stage.lost) + subject.in_witness(|witness| witness.lost) > 0 => {
                 Self::Missing
             }
-            _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => Self::Passed,
+            _ if matches!(SubjectKind::from_subject(subject).proof, Proof::Responses | Proof::GroupOnly) => {
+                Self::Passed
+            }
             _ => Self::NoneLost,
         }
     }

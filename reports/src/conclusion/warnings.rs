@@ -285,7 +285,7 @@ impl Warnings {
                     None => "its backlog kept growing".to_owned(),
                 },
             };
-            let text = if SubjectKind::from_subject(subject).is_behind_broker {
+            let text = if SubjectKind::from_subject(subject).is_service {
                 format!(
                     "{} fell behind in {phase}, so its latencies grow with the length of the load.",
                     subject.name

@@ -16,6 +16,8 @@ use terms::Terms;
 pub(crate) enum Proof {
     /// What its calls returned. The run does not know what they did.
     Calls,
+    /// Its HTTP responses. It may have dropped any request after accepting it.
+    Responses,
     /// How far its broker says that its group has come. It may have dropped any message.
     GroupOnly,
     /// A result for each message.
@@ -43,8 +45,10 @@ pub(crate) struct SubjectKind {
     pub(crate) sees_its_work: bool,
     /// Whether it is code of a load test. It then has no server or version, and cannot move to another machine.
     pub(crate) is_test_code: bool,
-    /// Whether the run reaches it only through a broker. Acknowledgements, rejections and the version are the broker's.
-    pub(crate) is_behind_broker: bool,
+    /// Whether it is somebody's service. Its latency runs until it is done with a message, and the version is its broker's.
+    pub(crate) is_service: bool,
+    /// Whether it is a service that answers HTTP requests. Otherwise acknowledgements and rejections are its broker's.
+    pub(crate) has_url: bool,
     /// Whether it gets the user's messages, and acts on each.
     pub(crate) acts_on_messages: bool,
     /// Whether every run asks if it keeps up, also beside an objective or a curve.
@@ -69,6 +73,7 @@ enum Family {
         has_children: bool,
     },
     Program,
+    RespondingService,
     WatchedService,
     /// All messages that it did not finish are among its dead letters.
     DeadLettering {
@@ -83,6 +88,10 @@ enum Family {
     Function,
 }
 
+fn has_url(subject: &Subject) -> bool {
+    subject.backend == "service" && subject.settings.contains_key("url")
+}
+
 fn has_lost_only_dead_letters(subject: &Subject) -> bool {
     let mut with_loss = subject.trials.iter().filter(|trial| trial.delivery.lost > 0).peekable();
     with_loss.peek().is_some() && with_loss.all(Trial::lost_only_dead_letters)
@@ -93,6 +102,9 @@ impl Family {
         match subject.backend.as_str() {
             "memory" | "null" => Self::InProcessQueue,
             "composite" => Self::Composite,
+            "service" if has_url(subject) && !subject.settings.contains_key("server") => {
+                Self::RespondingService
+            }
             "service" if has_lost_only_dead_letters(subject) => {
                 Self::DeadLettering { has_results: subject.trials.iter().any(Trial::has_results) }
             }
@@ -126,6 +138,9 @@ impl Family {
             Self::Service { has_uncounted_results: true } => {
                 SubjectKind { terms: &terms::RESULTS_THAT_COUNT, ..SERVICE }
             }
+            Self::RespondingService => {
+                SubjectKind { proof: Proof::Responses, terms: &terms::RESPONSES, ..SERVICE }
+            }
             Self::WatchedService => {
                 SubjectKind { proof: Proof::GroupOnly, terms: &terms::GROUP_ONLY, ..SERVICE }
             }
@@ -153,7 +168,8 @@ const QUEUE: SubjectKind = SubjectKind {
     knows_cost: true,
     sees_its_work: true,
     is_test_code: false,
-    is_behind_broker: false,
+    is_service: false,
+    has_url: false,
     acts_on_messages: false,
     leads_with_lag: false,
     is_yardstick: false,
@@ -169,7 +185,7 @@ const SERVICE: SubjectKind = SubjectKind {
     knows_promise: false,
     knows_cost: false,
     sees_its_work: false,
-    is_behind_broker: true,
+    is_service: true,
     acts_on_messages: true,
     leads_with_lag: true,
     terms: &terms::RESULTS,
@@ -184,7 +200,12 @@ const TEST_STORE: SubjectKind =
 
 impl SubjectKind {
     pub(crate) fn from_subject(subject: &Subject) -> Self {
-        Family::from_subject(subject).kind()
+        Self { has_url: has_url(subject), ..Family::from_subject(subject).kind() }
+    }
+
+    /// Whether the run reaches it only through a broker, which acknowledges and rejects in its place.
+    pub(crate) fn is_behind_broker(self) -> bool {
+        self.is_service && !self.has_url
     }
 
     /// What one table or sentence may say of two subjects. It has the weaker proof with its terms, knows what is known
@@ -202,7 +223,8 @@ impl SubjectKind {
             is_yardstick: self.is_yardstick && other.is_yardstick,
             has_consumers: self.has_consumers || other.has_consumers,
             is_test_code: self.is_test_code || other.is_test_code,
-            is_behind_broker: self.is_behind_broker || other.is_behind_broker,
+            is_service: self.is_service || other.is_service,
+            has_url: self.has_url && other.has_url,
             acts_on_messages: self.acts_on_messages || other.acts_on_messages,
             leads_with_lag: self.leads_with_lag || other.leads_with_lag,
             has_children: self.has_children || other.has_children,

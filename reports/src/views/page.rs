@@ -19,7 +19,7 @@ use crate::{
     text::{count, distinct, plural, rate, span, unquoted, when},
     views::{chart::Section, palette::Palette},
     words::{
-        answer::{describe_fault, none_lost, typical_results},
+        answer::{describe_fault, none_lost, service_notes},
         columns::work_words,
         load::{message_size, only_operation, range_of_sizes},
         run_comparison::{Comparison, LETTERS},
@@ -36,7 +36,7 @@ pub(crate) struct Page {
     summary: Summary,
     /// The load, in one line.
     load: String,
-    typical_results: Vec<String>,
+    service_notes: Vec<String>,
     meta: Vec<String>,
     /// Against the baseline, if the run is shown with one.
     change_tables: Vec<ColouredTable>,
@@ -129,7 +129,7 @@ impl Page {
             title: format!("{} · {} · queuebench", summary.title, run.profile.name),
             workload: workload(run),
             load: load(run),
-            typical_results: typical_results(run),
+            service_notes: service_notes(run),
             meta: meta(run),
             change_tables: coloured(change_tables, &on_page, &palette),
             first,

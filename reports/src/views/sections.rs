@@ -272,7 +272,7 @@ impl Sections<'_> {
         let charts = self.by_phase("response", &self.run.measured_phases(), Metric::ResponseP95);
         section(
             "response",
-            if self.run.counted == Counted::Messages {
+            if self.run.counted == Counted::Messages && !self.run.kind.has_url {
                 "Publish latency (response time), p95"
             } else {
                 "Response time, p95"

@@ -340,7 +340,7 @@ pub(super) fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metr
     } else if subject.row(phase).unsent_share.is_some() {
         Some("△ not all were sent")
     } else if subject.row(phase).consumers_fell_behind {
-        Some(if subject.kind.is_behind_broker { "△ fell behind" } else { "△ consumers fell behind" })
+        Some(if subject.kind.is_service { "△ fell behind" } else { "△ consumers fell behind" })
     } else if subject.row(phase).doubt.is_limited {
         Some("△ limited by queuebench")
     } else if subject.row(phase).producers_fell_behind() {

@@ -41,7 +41,7 @@ pub(crate) use evidence::where_messages_lie;
 pub(crate) use faults::describe_fault;
 pub(crate) use phrases::{noun, short_noun};
 pub(crate) use queuebench_outputs::summary::Line;
-pub(crate) use service::typical_results;
+pub(crate) use service::service_notes;
 
 /// The answer of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

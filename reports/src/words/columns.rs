@@ -29,8 +29,8 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
         columns.extend(replay.shown.iter().map(|phase| (run.latency_metric(phase), phase.clone())));
     } else if let Some(phase) = run.latency_phase() {
         let metrics: &[Metric] = match run.latency_metric(&phase) {
-            // The response time of a service is its time from end to end.
-            Metric::EndToEndP95 if run.kind.is_behind_broker => {
+            // A service is judged from end to end. A sentence has the time until an HTTP response.
+            Metric::EndToEndP95 if run.kind.is_service => {
                 &[Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99]
             }
             Metric::EndToEndP95 => {

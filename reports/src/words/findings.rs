@@ -332,12 +332,12 @@ impl Located<'_> {
             FindingKind::Undelivered => {
                 format!("{name} had not yet delivered {share} acknowledged {things}{after_count}")
             }
-            FindingKind::ServerLimit if finding.subject_kind.is_behind_broker => {
+            FindingKind::ServerLimit if finding.subject_kind.is_service => {
                 format!("The broker of {name} reached {cause}{place}")
             }
             FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
             FindingKind::Outage => outages::clause(finding, at),
-            FindingKind::Rejections if finding.subject_kind.is_behind_broker => {
+            FindingKind::Rejections if finding.subject_kind.is_behind_broker() => {
                 format!("The broker of {name} rejected {share} {things}{after_count}")
             }
             FindingKind::Rejections => format!("{name} rejected {share} {things}{after_count}"),

@@ -69,11 +69,11 @@ fn longest(all: &[StageOutage], count: usize) -> Vec<StageOutage> {
 fn what_happened(finding: &Finding, outage: &UnplannedOutage, is_first: bool) -> String {
     let name = finding.subject().unwrap_or("the system");
     let the = if is_first { "The" } else { "the" };
-    let is_service = finding.subject_kind.is_behind_broker;
+    let kind = finding.subject_kind;
     let what = match outage.side {
-        Side::Publishing if is_service => format!("{the} broker of {name} was unavailable"),
+        Side::Publishing if kind.is_behind_broker() => format!("{the} broker of {name} was unavailable"),
         Side::Publishing => format!("{name} was unavailable"),
-        Side::Delivering if is_service => format!("{name} finished no message"),
+        Side::Delivering if kind.is_service => format!("{name} finished no message"),
         Side::Delivering => format!("{name} delivered nothing"),
     };
     let part = match outage.part {

@@ -5,7 +5,7 @@ use queuebench_model::Fault;
 use super::variants::release;
 use crate::{
     conclusion::{Concluded, Subject},
-    run::{WarningCode, provisioner},
+    run::{Proof, WarningCode, provisioner},
     text::{and, capitalized},
 };
 
@@ -68,9 +68,13 @@ fn what_was_measured(run: &Concluded) -> String {
 /// What stands below a subject's name: how it was started and its version, with `separator` between them. A service has
 /// neither, and names its broker: `through Kafka 4.1.0`.
 pub(crate) fn origin(subject: &Subject, separator: &str) -> String {
-    if subject.kind.is_behind_broker {
+    if subject.kind.proof == Proof::Responses {
+        return "over HTTP".to_owned();
+    }
+    if subject.kind.is_service {
         let (broker, version) = release(subject);
-        return format!("through {broker} {version}").trim_end().to_owned();
+        let http = if subject.kind.has_url { "HTTP and " } else { "" };
+        return format!("through {http}{broker} {version}").trim_end().to_owned();
     }
     let provisioner = provisioner(subject.provisioner);
     if subject.version.is_empty() {

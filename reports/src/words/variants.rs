@@ -25,7 +25,7 @@ const ADAPTIVE_LINGER: &str = "adaptive_linger";
 /// The server's name and its version. A fork has its name in its version, like `Valkey 9.1.0`.
 pub(crate) fn release(subject: &Subject) -> (&str, &str) {
     let named = subject.version.split_once(' ').filter(|(name, _)| name.chars().all(char::is_alphabetic));
-    let server = if subject.kind.is_behind_broker { broker(subject) } else { &subject.backend };
+    let server = if subject.kind.is_service { broker(subject) } else { &subject.backend };
     named.unwrap_or((server, &subject.version))
 }
 
@@ -59,11 +59,7 @@ pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
     if family.iter().any(|other| release(other).0 != server) {
         words.push(format!("{server} {version}"));
     } else if family.iter().any(|other| other.version != subject.version) {
-        words.push(if subject.kind.is_behind_broker {
-            format!("{server} {version}")
-        } else {
-            version.to_owned()
-        });
+        words.push(if subject.kind.is_service { format!("{server} {version}") } else { version.to_owned() });
     }
     let (own, all): (_, Vec<_>) = (choices(subject), family.iter().map(|it| choices(it)).collect());
     let has_both_clients = family.len() == 2 && family[0].tuning.is_stock() != family[1].tuning.is_stock();

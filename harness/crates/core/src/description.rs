@@ -370,7 +370,7 @@ fn with_server(backend: Backend, settings: &toml::Table) -> Result<Backend, Stri
     match backend {
         program::WITHOUT_SERVER => program::on_server(settings),
         service::WITHOUT_SERVER => service::on_server(settings)
-            .ok_or_else(|| format!("a service needs one of {}", Backend::brokers_of_services())),
+            .ok_or_else(|| format!("a service needs a `url`, or one of {}", Backend::brokers_of_services())),
         other => Ok(other),
     }
 }

@@ -66,7 +66,7 @@ pub fn demand<'a>(
         }
         // The service decides what stays on its broker, so none of the bytes is certain to.
         ClientSettings::Service { queue, .. } => {
-            Some((queue, Demand { consumers: OBSERVERS * shards, ..of_clients }))
+            Some((queue.as_ref()?, Demand { consumers: OBSERVERS * shards, ..of_clients }))
         }
         // Its processors are the broker's clients, and they delete what they have processed.
         ClientSettings::Pipeline { config, broker: Some(broker), .. } => {

@@ -64,7 +64,9 @@ pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use inline_values::{EXPECT, HIDDEN, hide_expectation};
 pub use input::InputFile;
 pub use keys::Keys;
-pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid, json_in, placeholder_in, uuid_of};
+pub(crate) use message::{
+    ID_DIGITS, PathTemplate, Values, first_id, id_of_uuid, json_in, placeholder_in, uuid_of,
+};
 pub use message::{MessageOutline, MessageSet, MessageSource, is_credential, message_files};
 pub use message_ids::MessageIds;
 pub(crate) use payload::fitted;

@@ -90,7 +90,9 @@ impl QueueTrial<'_> {
             ClientSettings::Pipeline { config, witnesses, .. } => self.open_pipeline(&config, &witnesses)?,
             ClientSettings::Custom(custom, settings) => self.open_custom(custom.name, &settings)?,
             ClientSettings::Program(program) => return self.over_program(&program, guard),
-            ClientSettings::Service { config, queue } => return self.over_service(&config, &queue, guard),
+            ClientSettings::Service { config, queue } => {
+                return self.over_service(&config, queue.as_ref(), guard);
+            }
             ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
                 anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
             }
@@ -211,7 +213,7 @@ impl QueueTrial<'_> {
     fn over_service(
         self,
         config: &ServiceConfig,
-        broker: &QueueConfig,
+        broker: Option<&QueueConfig>,
         guard: Option<Guard>,
     ) -> anyhow::Result<PassResult> {
         // Notes why the service failed, if it does, and then stops the trial.
@@ -221,7 +223,7 @@ impl QueueTrial<'_> {
         let opened = block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
         // `erase_receivers` wraps the service as the trial's only `Topic`.
-        let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];
+        let topics = [trial::erase_receivers(Arc::new(service), broker.map(QueueConfig::abilities))];
         self.run_until_failure(&topics, guard, &failure)
     }
 

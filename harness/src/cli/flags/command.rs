@@ -28,7 +28,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         load: LoadFlags,
     },
-    /// Load your own service through its broker, with its own messages
+    /// Load your own service through its broker or its URL
     Load {
         #[command(flatten)]
         service: Box<ServiceFlags>,

@@ -1,6 +1,6 @@
 //! The flags of `queuebench load`.
 
-use std::num::NonZeroU32;
+use std::num::{NonZeroU16, NonZeroU32};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -14,12 +14,32 @@ use crate::run::experiment::service::ServiceOptions;
 
 /// The messages of a service, where they go, and what shows that it is done with them.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("seen").args(["group", "results"]).required(true).multiple(true)))]
-#[command(group(ArgGroup::new("awaited").args(["results", "dead_letters"]).multiple(true)))]
+#[command(group(ArgGroup::new("seen").args(["group", "results", "url"]).required(true).multiple(true)))]
+#[command(group(ArgGroup::new("awaited").args(["results", "dead_letters", "url"]).multiple(true)))]
 pub(crate) struct ServiceFlags {
-    /// The topic, subject, stream, queue or exchange that the service reads. It must exist
-    #[arg(long, value_name = "NAME")]
-    to: String,
+    /// The topic, subject, stream, queue or exchange that the service reads. It must exist. With --url, only --group needs it
+    #[arg(long, value_name = "NAME", required_unless_present = "url")]
+    to: Option<String>,
+    /// Send each message as an HTTP request to this URL, which may have placeholders. A token comes from
+    /// QUEUEBENCH_HTTP_TOKEN
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    /// The method of each request [default: POST]
+    #[arg(long, value_name = "METHOD", requires = "url")]
+    method: Option<String>,
+    /// Where a response has the id that the service has made: `body.FIELD`, `body` or `header.NAME`. --match then looks for
+    /// that id
+    #[arg(long, value_name = "PLACE", requires_all = ["url", "results"])]
+    id_from: Option<IdPlace>,
+    /// Speak only HTTP/2, also without TLS [default: HTTP/1.1, or with TLS what the server prefers]
+    #[arg(long, requires = "url")]
+    http2: bool,
+    /// The most connections to the URL [default: 2000]
+    #[arg(long, value_name = "N", requires = "url")]
+    connections: Option<NonZeroU16>,
+    /// The header that has the token as it is [default: Authorization, as a bearer token]
+    #[arg(long, value_name = "NAME", requires = "url")]
+    auth_header: Option<String>,
     /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of binary files. Text may have {{id}}, {{uuid}},
     /// {{now}} and {{now_ms}}
     #[arg(long, value_name = "PATH")]
@@ -62,7 +82,7 @@ pub(crate) struct ServiceFlags {
     /// The routing key of the results, if they go to an exchange [default: all of a fanout or topic exchange]
     #[arg(long, value_name = "KEY", requires = "results")]
     results_key: Option<String>,
-    /// A result that takes longer is late. After so long without any, the remaining ones are missing. Dead letters are
+    /// A request without a response by then is given up. A result that takes longer is late. After so long without any, the remaining ones are missing. Dead letters are
     /// read for so long after the last message [default: 10s]
     #[arg(long, value_name = "SPAN", requires = "awaited")]
     timeout: Option<Span>,
@@ -80,7 +100,13 @@ impl ServiceFlags {
             fill_binary: self.fill_binary,
         };
         let settings = [
-            text("to", Some(self.to)),
+            text("to", self.to),
+            text("url", self.url),
+            text("method", self.method),
+            text("id_from", self.id_from),
+            self.http2.then(|| Assignment::new("http2", true.into(), Origin::Flag)),
+            count("connections", self.connections.map(NonZeroU32::from)),
+            text("auth_header", self.auth_header),
             text("field", self.field),
             text("group", self.group),
             text("dead_letters", self.dead_letters),

@@ -112,6 +112,7 @@ impl Assignment {
         let name = flag_of_key(&self.key);
         match &self.value {
             Value::Array(items) => items.iter().map(|item| flag(&name, &text_of(item))).collect(),
+            Value::Boolean(true) if self.origin == Origin::Flag => format!(" --{name}"),
             _ => flag(&name, &self.text),
         }
     }

@@ -1,5 +1,5 @@
 //! `queuebench load`, and what a run checks and says about the services of a profile. A service is the user's own
-//! consumer, which runs already behind a broker.
+//! application, which runs already behind a broker or a URL.
 
 use std::time::Duration;
 
@@ -107,13 +107,23 @@ impl ServiceOptions {
 
     /// Makes the subject that stands for the service, from its broker and the flags.
     fn subject(&self, profile: &mut Profile, servers: &ServerOptions) -> anyhow::Result<SubjectRequest> {
-        let (server, backend) = broker(servers)?;
-        // The profile's table for the broker has the settings of its client.
-        let overrides = SubjectRequest::new(server.name(), profile, None).map_err(Usage::new)?.overrides;
-        let mut subject =
-            SubjectRequest { name: self.subject_name(), backend, durability: servers.durability, overrides };
-        let mut assignments =
-            vec![Assignment::new("server", server.name().into(), Origin::OtherFlag("at")).for_subject(0)];
+        let mut subject = SubjectRequest {
+            name: self.subject_name(),
+            backend: Backend::SERVICE_WITHOUT_BROKER,
+            durability: servers.durability,
+            overrides: toml::Table::new(),
+        };
+        let mut assignments = Vec::new();
+        if self.setting("url").is_none() || !servers.at.is_empty() {
+            let (server, backend) = broker(servers)?;
+            subject.backend = backend;
+            // The profile's table for the broker has the settings of its client.
+            subject.overrides =
+                SubjectRequest::new(server.name(), profile, None).map_err(Usage::new)?.overrides;
+            assignments.push(
+                Assignment::new("server", server.name().into(), Origin::OtherFlag("at")).for_subject(0),
+            );
+        }
         assignments.extend(self.settings.iter().map(|setting| setting.clone().for_subject(0)));
         assignment::apply_keeping_lines(&assignments, profile, std::slice::from_mut(&mut subject))?;
         Ok(subject)
@@ -150,9 +160,16 @@ impl ServiceOptions {
         command
     }
 
-    /// Names the subject after the consumer group, or else after the destination, in characters that a gate can spell.
+    /// Names the subject after the URL's path, the consumer group or the destination, in characters that a gate can spell.
     fn subject_name(&self) -> String {
-        let path = self.setting("group").or(self.setting("to")).unwrap_or_default();
+        let path = match self.setting("url") {
+            Some(url) => {
+                let segments = url.split('?').next().unwrap_or_default().split('/').skip(3);
+                segments.filter(|segment| !segment.is_empty() && !segment.contains("{{")).last()
+            }
+            None => self.setting("group").or(self.setting("to")),
+        };
+        let path = path.unwrap_or_default();
         let name = path.rsplit('/').next().unwrap_or_default();
         let words =
             name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty());
@@ -222,11 +239,7 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
     let each = if profile.trials == 1 { "" } else { " in each trial" };
     let mut lines = Vec::new();
     for config in subjects.iter().filter_map(SubjectRequest::service) {
-        let destination = config.terms().destination;
-        lines.push(format!(
-            "{count} messages would go to the {destination} `{}` of {}{each}.",
-            config.to, config.server
-        ));
+        lines.push(format!("{count} messages would go to {}{each}.", config.entrance()));
         lines.extend(what_is_watched(&config));
     }
     if has_more {
@@ -242,6 +255,12 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
 /// Sentences on how the run would learn that the service is done with a message.
 fn what_is_watched(config: &ServiceConfig) -> Vec<String> {
     let mut lines = Vec::new();
+    if config.sees_only_responses() {
+        lines.push("The run would measure only the responses.".to_owned());
+    }
+    if let Some(place) = &config.id_from {
+        lines.push(format!("The run would take each id from `{place}` of the response."));
+    }
     if let Some(group) = &config.group {
         lines.push(format!("The run would ask the broker how far `{group}` has come."));
     }

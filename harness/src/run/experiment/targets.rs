@@ -29,7 +29,9 @@ fn line_of_foreign_servers(
                 servers.insert(describe(part.server, address, is_sent_from_here));
             }
         }
-        if has_unknown_server(subject) {
+        if let Some(url) = subject.service().and_then(|service| service.url) {
+            servers.insert(url);
+        } else if has_unknown_server(subject) {
             let name = &subject.name;
             servers.insert(match Deployment::from_request(subject).at {
                 Some(address) => format!("{name} at {}", External::at(address).shown()),

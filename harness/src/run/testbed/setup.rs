@@ -71,7 +71,12 @@ fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
         Family::Service => {
             let service = request.service()?;
             let destination = service.terms().destination;
-            format!("Your own service, which reads the {destination} {} of {}.", service.to, service.server)
+            match &service.server {
+                Some(server) if service.url.is_none() => {
+                    format!("Your own service, which reads the {destination} {} of {server}.", service.to)
+                }
+                _ => format!("Your own service, which takes {}.", service.entrance()),
+            }
         }
         Family::Store if backend == Backend::Kv => {
             "queuebench's key-value store on Raft, through HTTP.".to_owned()

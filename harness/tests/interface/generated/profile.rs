@@ -69,10 +69,11 @@ fn systems() -> String {
         text += &explained(&key, &meaning);
     }
     let of_service = members_of("description/service.rs", "struct ServiceConfig");
-    let flags: Vec<_> = of_service.into_iter().map(|key| key.name).filter(|key| key != "server").collect();
+    let flags: Vec<_> =
+        of_service.into_iter().map(|key| key.name).filter(|key| key != "server" && key != "token").collect();
     let _ = write!(
         text,
-        "\nWith `backend = \"service\"`, `server` names the broker, and these keys are [the flags of `load`](flags.md#load): \
+        "\nWith `backend = \"service\"`, `server` names the broker, if it has one, and these keys are [the flags of `load`](flags.md#load): \
          `{}`.\n\nWith `backend = \"program\"`, for [your workers](../guide/your-workers.md):\n\n{KEYS}",
         flags.join("`, `")
     );

@@ -51,13 +51,13 @@ metrics! {
     Throughput: "throughput_per_s", "throughput";
     /// Delivered messages per second, summed over the groups.
     Received: "received_per_s", "received";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseP50: "response_p50_us", "response p50";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseP95: "response_p95_us", "response p95";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseP99: "response_p99_us", "response p99";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseP999: "response_p999_us", "response p99.9";
     /// Actual send to acknowledgement.
     ServiceP95: "service_p95_us", "service p95";
@@ -102,9 +102,9 @@ metrics! {
     EndToEndP999: "end_to_end_p999_us", "end to end p99.9";
     /// Due time until a consumer has the message. With `[consumer]`, until the attempt that succeeds ends.
     EndToEndMax: "end_to_end_max_us", "end to end max";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseP90: "response_p90_us", "response p90";
-    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service, the same as end to end.
+    /// Due time to acknowledgement or timeout: the publish latency of a queue. For a service without a URL, the same as end to end.
     ResponseMax: "response_max_us", "response max";
     /// Acknowledged messages without a result, as a share of all. Only for a service whose results are read.
     MissingShare: "missing_share", "share of missing results";

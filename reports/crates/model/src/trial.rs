@@ -43,7 +43,7 @@ pub use parts::{Part, PartRecorder, PartTimes, Parts, Route};
 pub use program::ProgramFigures;
 pub use resources::{Resources, Usage};
 pub use series::{Backlog, Series, Window};
-pub use service::{Arrivals, GroupFigures, ResultFigures, ServiceFigures, Unfollowed};
+pub use service::{Arrivals, GroupFigures, HttpFigures, ResultFigures, ServiceFigures, Unfollowed};
 pub use unplanned_outage::{OutageWatch, Side, StageOutage, UnplannedOutage};
 pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
 pub use verdict::NEVER_RECEIVED;

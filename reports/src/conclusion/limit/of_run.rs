@@ -97,6 +97,9 @@ impl Judge<'_> {
             _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => {
                 reading.widen(f64::INFINITY, FROM_BROKER)
             }
+            _ if SubjectKind::from_subject(subject).proof == Proof::Responses => {
+                reading.widen(f64::INFINITY, "the run saw only its responses; give --at and --results")
+            }
             _ if is_unread => reading.widen(
                 f64::INFINITY,
                 "the run did not see all its messages; mend the cause that the summary names",

@@ -270,7 +270,7 @@ impl Objective {
 
     /// For a missed end-to-end latency, tells a slow publish from a slow delivery and from the wait for a worker.
     fn where_time_goes(&self, subject: &Subject, phase: &str) -> Option<String> {
-        if SubjectKind::from_subject(subject).is_behind_broker {
+        if SubjectKind::from_subject(subject).is_service {
             return None;
         }
         self.conditions.iter().find_map(|condition| {

@@ -47,7 +47,7 @@ fn shares_rate_with_other_payload(run: &Run, phase: &str) -> bool {
 /// The p95 that a user gets: end to end if consumers run and their latency is known, otherwise the response time.
 pub(crate) fn latency_metric(run: &Run, phase: &str) -> Metric {
     // The response time of a service is that of its broker.
-    if run.kind().is_behind_broker || reaches_consumers(run, phase, Metric::EndToEndP95) {
+    if run.kind().is_service || reaches_consumers(run, phase, Metric::EndToEndP95) {
         Metric::EndToEndP95
     } else {
         Metric::ResponseP95

@@ -66,7 +66,7 @@ pub(super) const RESULTS: Terms = Terms {
     delivered: "finished",
     finished: "it finished",
     latency_ends: Some("its result arrives"),
-    counts: "What the broker acknowledged and what the service did with it, over all phases and trials. Only its \
+    counts: "What was acknowledged and what the service did with it, over all phases and trials. Only its \
              results prove that it has processed a message.",
     ..MESSAGES
 };
@@ -82,6 +82,14 @@ pub(super) const GROUP_ONLY: Terms = Terms {
         "the consumer group has committed or acknowledged it. The broker shows only a range for that time, and the charts have its upper end",
     ),
     ..RESULTS
+};
+
+pub(super) const RESPONSES: Terms = Terms {
+    delivered: "accepted",
+    finished: "it accepted",
+    latency_ends: Some("its response has arrived"),
+    counts: "What the service answered, over all phases and trials. The run does not see what it did with a request.",
+    ..GROUP_ONLY
 };
 
 pub(super) const DEAD_LETTERS: Terms = with_dead_letters(&RESULTS);

@@ -160,7 +160,7 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let step = (1.0 - PALEST) / (runs.len() - 1).max(1) as f64;
     let mut opacity = PALEST;
     let is_end_to_end =
-        |run: &Concluded| run.kind.is_behind_broker || run.latency_metric(phase) == Metric::EndToEndP95;
+        |run: &Concluded| run.kind.is_service || run.latency_metric(phase) == Metric::EndToEndP95;
     let (kind, metric, latency) = match runs.iter().all(|one| is_end_to_end(one.run)) {
         true => (Kind::EndToEnd, Metric::EndToEndP95, "End-to-end latency"),
         false => (Kind::Response, Metric::ResponseP95, "Response time"),

@@ -126,6 +126,12 @@ impl Sections<'_> {
                 lag: "Lag: messages not handed out yet",
                 latency: "p95 until handed out, at most",
             }
+        } else if self.run.kind.proof == Proof::Responses {
+            Titles {
+                rate: "Requests offered and accepted",
+                lag: "Lag: requests without a response so far",
+                latency: "p95, at each request's due time",
+            }
         } else if self.run.kind.proof == Proof::GroupOnly {
             Titles {
                 rate: "Messages offered, and consumed by the group",

@@ -122,7 +122,7 @@ impl Sections<'_> {
         let phase = self.run.latency_phase()?;
         // A service responds when it has finished a message, so its broker's answer needs another name.
         let (answer, title) =
-            if self.run.kind.is_behind_broker { ("broker", "Broker") } else { ("response", "Response") };
+            if self.run.kind.is_behind_broker() { ("broker", "Broker") } else { ("response", "Response") };
         let mut kinds = vec![
             (answer, Kind::Response, Metric::ResponseP95),
             ("service", Kind::Service, Metric::ServiceP95),

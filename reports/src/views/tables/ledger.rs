@@ -80,6 +80,7 @@ fn fields(run: &Concluded) -> Vec<Field> {
     let mut fields = vec![Field::ACKNOWLEDGED, Field::UNKNOWN, Field::REJECTED];
     match run.kind.proof {
         Proof::Calls => return vec![Field::ACKNOWLEDGED.called("Succeeded"), Field::FAILED],
+        Proof::Responses => {}
         Proof::GroupOnly => {
             fields.push(Field::RECEIVED.called("Passed"));
             if Field::LOST.occurs_in(run) {

@@ -50,7 +50,7 @@ fn names(run: &Concluded, family: &[&Subject]) -> Vec<String> {
     let is_stock_named =
         family.iter().any(|subject| subject.tuning.is_stock() && subject.name.ends_with("-stock"));
     // Services differ in their code, which no setting shows.
-    if is_stock_named || family[0].kind.is_behind_broker || distinct(&labels).len() < family.len() {
+    if is_stock_named || family[0].kind.is_service || distinct(&labels).len() < family.len() {
         return family.iter().map(|subject| subject.name.clone()).collect();
     }
     let (server, version) = release(family[0]);

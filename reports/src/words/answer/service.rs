@@ -1,13 +1,15 @@
 //! Says whether a service keeps up, what became of its results, and what its broker alone cannot show.
 
-use queuebench_model::{Arrivals, GroupFigures, Metric, ResultFigures, ServiceFigures, Unfollowed};
+use queuebench_model::{
+    Arrivals, GroupFigures, HttpFigures, Metric, ResultFigures, ServiceFigures, Unfollowed,
+};
 
 use super::replay::{load_words, with_p95};
 use crate::{
     conclusion::{Carried, Caveat, Concluded, DeliveryState, LoadOutcome, Movement, Service, Subject},
     record::GateResult,
     run::Proof,
-    text::{Clause, and, capitalized, count, distinct, rate, span},
+    text::{Clause, Scale, and, capitalized, count, distinct, rate, span},
 };
 
 /// The verdict on each service, and then its lag.
@@ -21,7 +23,28 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
         1 if run.objective().is_none() => Some(format!("{}.", capitalized(&lag))),
         _ => Some(format!("{}: {lag}.", carried.subject.name)),
     };
-    verdicts.into_iter().chain(lags.into_iter().zip(&all).filter_map(with_name)).collect()
+    let times = all.iter().filter_map(|carried| both_times(run, carried.subject));
+    verdicts.into_iter().chain(times).chain(lags.into_iter().zip(&all).filter_map(with_name)).collect()
+}
+
+/// Like `The p95 of orders is 3.1 ms until the response, and 58 ms until the result.`
+fn both_times(run: &Concluded, subject: &Subject) -> Option<String> {
+    if !subject.kind.has_url || subject.kind.proof != Proof::Results {
+        return None;
+    }
+    let phase = run.latency_phase()?;
+    let time = |metric: Metric| {
+        let us = subject.median(&phase, metric).filter(|us| us.is_finite())?;
+        Some(Scale::alone(metric.unit(), us))
+    };
+    let place = if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
+    let result =
+        time(Metric::EndToEndP95).map(|time| format!(", and {time} until the result")).unwrap_or_default();
+    Some(format!(
+        "The p95 of {}{place} is {} until the response{result}.",
+        subject.name,
+        time(Metric::ResponseP95)?
+    ))
 }
 
 fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, String)> {
@@ -44,7 +67,12 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         LoadOutcome::FellBehind { phase } => {
             let found = subject.row(phase).keeping_up.filter(|_| !run.rate_varies(phase));
             if subject.row(phase).producers_fell_behind() {
-                clauses.push("its broker does not take the messages fast enough".to_owned());
+                let words = if subject.kind.has_url {
+                    "it does not answer the requests fast enough"
+                } else {
+                    "its broker does not take the messages fast enough"
+                };
+                clauses.push(words.to_owned());
             } else if let Some(found) = found {
                 let verb = if hides_work { "takes" } else { "finishes" };
                 clauses.push(format!("it {verb} {}/s", rate(found.delivered_per_s)));
@@ -52,6 +80,9 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
             let load =
                 if place(phase).is_empty() { load_words(run) } else { format!("the load{}", place(phase)) };
             format!("{name} does not keep up with {load}.")
+        }
+        LoadOutcome::Failed { phase } if subject.kind.has_url => {
+            format!("{name} does not accept all requests{}.", place(phase))
         }
         LoadOutcome::Failed { phase } => {
             format!("The broker of {name} does not accept all messages{}.", place(phase))
@@ -94,7 +125,7 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         0 if hides_work => {
             clauses.push("its queue was always empty: it takes messages at once, or gets none".to_owned())
         }
-        _ if !figures.shows_progress() => {}
+        _ if !figures.shows_progress() || subject.kind.proof == Proof::Responses => {}
         lag => clauses.extend([format!("its largest lag is {at_least}{}", messages(lag)), end]),
     }
     let mut lag = Clause::join(&Vec::from_iter(clauses.into_iter().map(Clause::whole)));
@@ -132,6 +163,10 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     } else if services(run).any(|(subject, _)| subject.kind.proof == Proof::GroupOnly) {
         Some(
             "The broker shows only that the group has committed or acknowledged a message, and about when. The service may have dropped it; with `--results`, the run checks that and gives exact latencies.",
+        )
+    } else if services(run).any(|(subject, _)| subject.kind.proof == Proof::Responses) {
+        Some(
+            "The run measures only the responses. The service may have dropped a request after accepting it; with `--at` and `--results`, the run checks that.",
         )
     } else {
         None
@@ -307,6 +342,7 @@ pub(super) fn results(run: &Concluded) -> Vec<String> {
     let mut all = Vec::new();
     for (subject, Service { figures, .. }) in services(run) {
         let name = &subject.name;
+        all.extend(figures.http.as_ref().map(|http| responses(name, http)));
         if let Some(results) = &figures.results {
             all.push(late_and_repeated(run, subject, results));
             if run.about(subject).is_broken() && unanswered(run, subject, figures) > 0 {
@@ -327,6 +363,22 @@ pub(super) fn results(run: &Concluded) -> Vec<String> {
     all
 }
 
+/// Like `Requests to orders over HTTP/1.1: 1,180 with status 202, 17 with status 429, 3 timed out.`
+fn responses(name: &str, http: &HttpFigures) -> String {
+    let mut counts = Vec::from_iter(
+        http.statuses.iter().map(|(status, number)| format!("{} with status {status}", count(*number))),
+    );
+    for (number, what) in
+        [(http.timed_out, "timed out"), (http.disconnected, "with a connection that failed")]
+    {
+        if number > 0 {
+            counts.push(format!("{} {what}", count(number)));
+        }
+    }
+    let counts = if counts.is_empty() { "none".to_owned() } else { counts.join(", ") };
+    format!("Requests to {name} over {}: {counts}.", http.protocol)
+}
+
 fn typical_result(name: &str, results: &ResultFigures) -> Option<String> {
     let example = match &results.typical_fields {
         Some(fields) => format!("{fields}. Its values are shown only if the output is a terminal."),
@@ -336,11 +388,18 @@ fn typical_result(name: &str, results: &ResultFigures) -> Option<String> {
 }
 
 /// A page shows these below its table, and folds the other details away.
-pub(crate) fn typical_results(run: &Concluded) -> Vec<String> {
-    let of = |(subject, service): (&Subject, &Service)| {
-        typical_result(&subject.name, service.figures.results.as_ref()?)
-    };
-    services(run).filter_map(of).collect()
+pub(crate) fn service_notes(run: &Concluded) -> Vec<String> {
+    let mut all = Vec::new();
+    for (subject, Service { figures, .. }) in services(run) {
+        let name = &subject.name;
+        // Without an objective, it is a part of the answer.
+        if run.objective().is_some() {
+            all.extend(both_times(run, subject));
+        }
+        all.extend(figures.http.as_ref().map(|http| responses(name, http)));
+        all.extend(figures.results.as_ref().and_then(|results| typical_result(name, results)));
+    }
+    all
 }
 
 fn whose(arrivals: &Arrivals) -> String {

@@ -15,7 +15,8 @@ pub(crate) enum LagColumn {
 impl LagColumn {
     /// None in a search, which loads each service at a rate of its own.
     pub(crate) fn all(run: &Concluded) -> &'static [Self] {
-        if run.kind.leads_with_lag && run.capacity.is_none() { &[Self::Largest, Self::CaughtUp] } else { &[] }
+        let sees_lag = run.kind.leads_with_lag && run.kind.proof != Proof::Responses;
+        if sees_lag && run.capacity.is_none() { &[Self::Largest, Self::CaughtUp] } else { &[] }
     }
 
     pub(crate) fn heading(self) -> &'static str {

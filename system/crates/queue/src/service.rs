@@ -49,7 +49,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    pub(crate) const fn for_destination(destination: &'static str) -> Self {
+    pub const fn for_destination(destination: &'static str) -> Self {
         Self {
             destination,
             has_keys: false,

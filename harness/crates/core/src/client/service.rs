@@ -1,5 +1,5 @@
-//! Makes a user's service look like a queue to the rest of the harness. A message goes to the service's broker, and
-//! counts as received when the service is done with it.
+//! Makes a user's service look like a queue to the rest of the harness. A message goes to the service's broker or to its
+//! URL, and counts as received when the service is done with it.
 //!
 //! In other trials, each message carries an envelope: a header with its sequence number and due time. A service must get
 //! the user's own message, without that header. So the publisher here keeps the envelope in memory, and sends the user's
@@ -30,6 +30,8 @@ use crate::profile::{MessageSet, Profile, Values, uuid_of};
 
 mod displacement;
 mod fields;
+mod given_ids;
+mod http;
 mod ids;
 mod lines;
 mod matching;
@@ -42,8 +44,11 @@ mod show;
 mod under_way;
 
 pub(crate) use fields::{describe_fields, places};
+pub(crate) use given_ids::GivenIds;
+pub(crate) use http::Endpoint;
+pub use http::check_url;
 pub(crate) use ids::Ids;
-pub(crate) use matching::{Fit, Match, Matcher, locate};
+pub(crate) use matching::{Fit, Match, Matcher, Sought, locate};
 pub use observers::check_names;
 pub(crate) use observers::{Groups, Observers, unsearched};
 #[cfg(test)]
@@ -86,13 +91,19 @@ impl Notices {
     }
 }
 
+/// Where a service takes its messages.
+pub(crate) enum Entrance {
+    Broker(Box<SingleQueue>),
+    Http(Arc<Endpoint>),
+}
+
 pub(crate) struct Service {
     pub(crate) notices: Notices,
     pub(crate) config: ServiceConfig,
     pub(crate) under_way: Arc<UnderWay>,
     /// The trial's one consumer takes them.
     pub(crate) observers: Mutex<Observers>,
-    queue: SingleQueue,
+    pub(crate) entrance: Entrance,
     /// The observers have it too.
     published: service::Published,
     messages: Arc<MessageSet>,
@@ -104,7 +115,7 @@ impl Service {
     /// Finds all that the settings name. It sends nothing yet.
     pub(crate) async fn open(
         config: &ServiceConfig,
-        broker: &QueueConfig,
+        broker: Option<&QueueConfig>,
         profile: &Profile,
         seed: u64,
         trial_id: u64,
@@ -118,26 +129,59 @@ impl Service {
             .ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
         let messages = profile.read_messages(source)?;
         let to = config.destination(profile);
-        let queue = service::attach(broker, &to).await?;
-        // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
-        if !config.allow_harm {
-            let hazards = config.displacements(broker, profile).await?;
-            anyhow::ensure!(hazards.is_empty(), "{}; --allow-harm runs it anyway", hazards.join("; "));
+        let queue = match broker {
+            Some(broker) if config.url.is_none() => Some(service::attach(broker, &to).await?),
+            _ => None,
+        };
+        let (mut observers, mut warnings) = (Observers::default(), Vec::new());
+        if let Some(broker) = broker {
+            // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
+            if !config.allow_harm {
+                let hazards = config.displacements(broker, profile).await?;
+                anyhow::ensure!(hazards.is_empty(), "{}; --allow-harm runs it anyway", hazards.join("; "));
+            }
+            (observers, warnings) = Observers::open(config, broker, &to).await?;
         }
-        let (observers, warnings) = Observers::open(config, broker, &to).await?;
         let group = observers.groups.as_ref().map(|(groups, first)| (groups.sight(), first, observers.way()));
-        let ids = Ids::new(trial_id, profile.workload.all_producers(), shard);
+        let producers = profile.workload.all_producers();
+        let ids = Ids::new(trial_id, producers, shard);
+        let mut under_way = UnderWay::new(ids, group, observers.results.is_some(), clock::now());
+        under_way.given_ids = config.id_from.as_ref().map(|_| Arc::default());
+        let under_way = Arc::new(under_way);
+        let entrance = match queue {
+            Some(queue) => Entrance::Broker(Box::new(queue)),
+            None => {
+                let producers = usize::from(producers) * usize::from(shard.of);
+                Entrance::Http(Arc::new(Endpoint::new(config, producers, &under_way, &failure)?))
+            }
+        };
         Ok(Self {
             notices: Notices { warnings: Mutex::new(warnings), failure },
             config: config.clone(),
-            under_way: Arc::new(UnderWay::new(ids, group, observers.results.is_some(), clock::now())),
+            under_way,
             observers: Mutex::new(observers),
-            queue,
+            entrance,
             published: to.published,
             messages: Arc::new(messages),
             lines: Arc::new(Lines::new(profile, seed, shard)?),
             trial_id,
         })
+    }
+
+    /// The client of its broker, if the messages go there.
+    fn queue(&self) -> Option<&SingleQueue> {
+        match &self.entrance {
+            Entrance::Broker(queue) => Some(queue),
+            Entrance::Http(_) => None,
+        }
+    }
+
+    /// Its URL, if the messages go there.
+    pub(crate) fn endpoint(&self) -> Option<&Endpoint> {
+        match &self.entrance {
+            Entrance::Broker(_) => None,
+            Entrance::Http(endpoint) => Some(endpoint),
+        }
     }
 
     pub(crate) fn example(&self) -> Message {
@@ -146,7 +190,8 @@ impl Service {
 
     pub(crate) fn senders(&self) -> Senders {
         let ids = self.under_way.ids;
-        Senders::new(ids, &self.messages.message(0, &mut Values::new(ids.first)))
+        let senders = Senders::new(ids, &self.messages.message(0, &mut Values::new(ids.first)));
+        if self.endpoint().is_some() { senders.behind_url(self.under_way.given_ids.clone()) } else { senders }
     }
 
     /// What the user can search the service's logs for: the message's `{{id}}`, or its `{{uuid}}` if the file's first
@@ -194,11 +239,13 @@ impl Queue for Service {
     /// The messages that the service may still finish, or its group may still pass.
     async fn depth(&self) -> Result<Depth, QueueError> {
         let open = self.under_way.may_still_come(clock::now(), self.config.timeout.0);
-        Ok(Depth { ready: Some(open), unacknowledged: Some(0) })
+        let accepted = self.endpoint().and_then(|endpoint| endpoint.accepted.as_ref());
+        let unrecorded = accepted.map_or(0, |accepted| accepted.lock().len() as u64);
+        Ok(Depth { ready: Some(open + unrecorded), unacknowledged: Some(0) })
     }
 
     fn bounds(&self) -> Vec<Bound> {
-        let mut bounds = self.queue.bounds();
+        let mut bounds = self.queue().map(Queue::bounds).unwrap_or_default();
         bounds.retain(|bound| {
             matches!(
                 bound,
@@ -210,11 +257,14 @@ impl Queue for Service {
     }
 
     fn statistics(&self) -> Statistics {
-        self.queue.statistics()
+        self.queue().map(Queue::statistics).unwrap_or_default()
     }
 
     fn client_errors(&self) -> ClientErrors {
-        self.queue.client_errors()
+        match &self.entrance {
+            Entrance::Broker(queue) => queue.client_errors(),
+            Entrance::Http(endpoint) => endpoint.tally.lock().errors.clone(),
+        }
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
@@ -222,7 +272,10 @@ impl Queue for Service {
     }
 
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
-        self.queue.close(deadline).await
+        match self.queue() {
+            Some(queue) => queue.close(deadline).await,
+            None => Ok(()),
+        }
     }
 
     /// The trial has created nothing that outlasts its connections.

@@ -44,8 +44,8 @@ pub enum ClientSettings {
     Program(Box<ProgramConfig>),
     Service {
         config: Box<ServiceConfig>,
-        /// The client of its broker.
-        queue: QueueConfig,
+        /// The client of its broker; `None` if the run sees only its responses.
+        queue: Option<QueueConfig>,
     },
     Function,
     Store {

@@ -52,8 +52,9 @@ impl ClientSettings {
             return Ok(Self::Custom(custom, settings.clone()));
         }
         if let Some(table) = json.get(service::NAME) {
-            let config = Deserialize::deserialize(table)?;
-            let queue = QueueConfig::deserialize(&json[service::BROKER])?;
+            let mut config: Box<service::ServiceConfig> = Deserialize::deserialize(table)?;
+            config.token = json[service::TOKEN].as_str().map(|token| service::Token(token.to_owned()));
+            let queue = Deserialize::deserialize(&json[service::BROKER])?;
             return Ok(Self::Service { config, queue });
         }
         if let Some(table) = json.get(PIPELINE) {

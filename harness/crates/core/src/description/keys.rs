@@ -18,7 +18,9 @@ impl SubjectRequest {
     pub fn has_setting(&self, key: &str) -> bool {
         let backend = self.backend;
         if backend.is_service() {
-            return super::service::keys().contains(&key) || self.broker_of_service().has_setting(key);
+            let has_broker = backend != Backend::SERVICE_WITHOUT_BROKER;
+            return super::service::keys().contains(&key)
+                || has_broker && self.broker_of_service().has_setting(key);
         }
         match key {
             "replicas" => backend.takes_replicas(),

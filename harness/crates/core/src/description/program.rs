@@ -29,7 +29,7 @@ impl Backend {
         if self.is_custom() {
             return self.server_kinds().is_empty() && !self.is_embedded();
         }
-        self == WITHOUT_SERVER || self.traits().is_test_code
+        self == WITHOUT_SERVER || self == Self::SERVICE_WITHOUT_BROKER || self.traits().is_test_code
     }
 }
 

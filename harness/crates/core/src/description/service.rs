@@ -1,10 +1,10 @@
-//! The backend `service`: somebody's application behind a broker that runs already.
+//! The backend `service`: somebody's application that runs already, behind a broker or a URL.
 
-use std::num::NonZeroU32;
+use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
+use queuebench_queue::fields;
 use queuebench_queue::service::{self, Destination, OtherTopics, Terms};
-use queuebench_queue::{QueueConfig, fields};
 use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,19 +14,25 @@ use super::settings::configure_from;
 use super::{
     Backend, ClientSettings, Configured, Deployment, Endpoints, Kind, SettingsError, SubjectRequest,
 };
-use crate::profile::{Consumers, MessageOutline, Model, Profile, placeholder_in};
+use crate::profile::{Consumers, MessageOutline, Model, Profile, Values, first_id, placeholder_in};
 use crate::units::Span;
 
 mod place;
+mod request;
 mod stage;
 
 pub use place::{Expectation, IdPlace};
+
+pub(super) use request::Token;
+pub(crate) use request::{Origin, RequestTemplate, TOKEN_VARIABLE};
 pub use stage::{Stage, Then};
 
 pub(crate) const NAME: &str = "service";
 /// The key beside its table in JSON, with the settings of the broker's client.
 pub(super) const BROKER: &str = "broker";
-/// A service until its table has named the broker.
+/// The key beside those two, with the token of its requests.
+pub(super) const TOKEN: &str = "token";
+/// A service without a broker, or until its table has named one.
 pub(super) const WITHOUT_SERVER: Backend = Backend(Kind::Service(None));
 
 /// The keys of the brokers' clients that would name or change what belongs to the service.
@@ -49,6 +55,9 @@ const NONE: &str = "none";
 /// Each stage has connections of its own, and adds a request to each poll.
 const STAGES_MAX: usize = 16;
 
+/// At 1,000 requests a second, so many connections carry responses that take 2 s.
+const CONNECTIONS: usize = 2_000;
+
 /// A key of a service that cannot be as it is, with the rest of a sentence that says why.
 type KeyProblem = (&'static str, String);
 
@@ -58,8 +67,27 @@ const ONLY_FOR_RESULTS: &str = "says which results count, so it needs results to
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceConfig {
-    pub server: String,
+    /// `None` if the run sees only the responses of its `url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// Empty if the messages go to its `url`, and its group is not watched.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub to: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    method: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id_from: Option<IdPlace>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) http2: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    connections: Option<NonZeroU16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    auth_header: Option<String>,
+    /// It comes from a variable, and reaches a shard beside this table.
+    #[serde(skip)]
+    pub(super) token: Option<Token>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) field: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,7 +117,7 @@ fn default_timeout() -> Span {
 }
 
 impl Backend {
-    /// Whether it is somebody's service, which the run loads through its broker.
+    /// Whether it is somebody's service, which the run loads through its broker or its URL.
     pub fn is_service(self) -> bool {
         matches!(self.0, Kind::Service(_))
     }
@@ -98,6 +126,9 @@ impl Backend {
     pub fn service_on(server: Server) -> Option<Self> {
         if service::terms(server.name()).is_some() { Some(Self(Kind::Service(Some(server)))) } else { None }
     }
+
+    /// A service of which the run sees only the responses.
+    pub const SERVICE_WITHOUT_BROKER: Self = WITHOUT_SERVER;
 
     /// The backend of this name. That of a service also depends on the broker that its settings name.
     pub fn with_settings(name: &str, settings: &toml::Table) -> Result<Self, String> {
@@ -115,8 +146,11 @@ impl Backend {
     }
 }
 
-/// The backend of a service with these settings; `None` unless they name a broker.
+/// The backend of a service with these settings; `None` unless they name a broker, or only a URL.
 pub(super) fn on_server(settings: &toml::Table) -> Option<Backend> {
+    if settings.contains_key("url") && !settings.contains_key("server") {
+        return Some(WITHOUT_SERVER);
+    }
     let broker: Backend = settings.get("server")?.as_str()?.parse().ok()?;
     Backend::service_on(Server::ALL.into_iter().find(|server| server.name() == broker.name())?)
 }
@@ -129,7 +163,35 @@ pub(super) fn keys() -> &'static [&'static str] {
 impl ServiceConfig {
     /// What its broker calls things, and what its messages can have.
     pub fn terms(&self) -> Terms {
-        service::terms(&self.server).expect("validated: the server is a broker of services")
+        let Some(server) = &self.server else { return Terms::for_destination("URL") };
+        let terms = service::terms(server).expect("validated: the server is a broker of services");
+        // The header of a request is not that of a message.
+        Terms { id_header: terms.id_header.filter(|_| self.url.is_none()), ..terms }
+    }
+
+    /// Whether nothing but a response shows what the service does.
+    pub fn sees_only_responses(&self) -> bool {
+        self.server.is_none()
+    }
+
+    /// The most connections to its `url`, of all shards together.
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.map_or(CONNECTIONS, |count| count.get().into())
+    }
+
+    /// Where the messages go, like ``the topic `orders` of kafka``.
+    pub fn entrance(&self) -> String {
+        match (&self.url, &self.server) {
+            (Some(url), _) => format!("{} {url}", self.method()),
+            (None, server) => {
+                format!(
+                    "the {} `{}` of {}",
+                    self.terms().destination,
+                    self.to,
+                    server.as_deref().unwrap_or_default()
+                )
+            }
+        }
     }
 
     /// Where the run sends its messages.
@@ -184,14 +246,14 @@ impl ServiceConfig {
             has_keys: false,
             key: self.results_key.clone(),
             may_take: self.allow_harm,
-            input: Some(Box::new(input.clone())),
+            input: if self.to.is_empty() { None } else { Some(Box::new(input.clone())) },
             ..Destination::default()
         })
     }
 
     /// Whether the messages that the run sends would arrive where it reads the results.
     fn reads_own_messages(&self, messages: Option<&MessageOutline>) -> bool {
-        let Some(results) = &self.results else { return false };
+        let Some(results) = self.results.as_ref().filter(|_| self.url.is_none()) else { return false };
         let Some(pattern) = &self.results_key else { return service::matches(results, &self.to) };
         let key = messages.map(|messages| messages.example().key).unwrap_or_default();
         *results == self.to && service::matches(pattern, &String::from_utf8_lossy(&key))
@@ -206,6 +268,7 @@ impl ServiceConfig {
         // The check of the profile's files reports one that cannot be read.
         let messages = profile.message_outline().ok().flatten();
         let messages = messages.as_deref();
+        self.check_requests(profile, messages)?;
         self.check_placeholders()?;
         self.check_stages_and_dead_letters()?;
         if let Some(header) = self.terms().id_header
@@ -218,7 +281,7 @@ impl ServiceConfig {
         self.check_against_broker(sends_keys(profile))?;
 
         let deadline = profile.drain_deadline;
-        let is_awaited = self.results.is_some() || self.dead_letters().is_some();
+        let is_awaited = self.url.is_some() || self.results.is_some() || self.dead_letters().is_some();
         let outlasts_trial = is_awaited && self.timeout >= deadline;
         if self.timeout.0 < Duration::from_secs(1) || outlasts_trial {
             return refuse(
@@ -227,6 +290,59 @@ impl ServiceConfig {
             );
         }
         Ok(())
+    }
+
+    /// Checks the keys of HTTP, and that the first message makes a valid request.
+    fn check_requests(&self, profile: &Profile, messages: Option<&MessageOutline>) -> Result<(), KeyProblem> {
+        let Some(requests) = self.requests()? else {
+            let given = [
+                ("method", self.method.is_some()),
+                ("id_from", self.id_from.is_some()),
+                ("http2", self.http2),
+                ("connections", self.connections.is_some()),
+                ("auth_header", self.auth_header.is_some()),
+            ];
+            let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+            return refuse(key, "is for requests, so it needs a `url`");
+        };
+        if sends_keys(profile) {
+            return refuse(
+                "url",
+                "gets requests, which have no key, but --key or a dump gives one; send it as a header",
+            );
+        }
+        if self.id_from == Some(IdPlace::Key) {
+            return refuse(
+                "id_from",
+                "must be `body.FIELD`, `body` or `header.NAME`, since a response has no key",
+            );
+        }
+        if self.id_from.is_some() && self.results.is_none() {
+            return refuse("id_from", "says which id a result has, so it needs results to read");
+        }
+        if self.group.is_some() && profile.shards > 1 {
+            return refuse(
+                "group",
+                "cannot be watched by several shards, since a response does not tell where its message is; raise `producers`",
+            );
+        }
+        if self.id_from.is_some() && profile.shards > 1 {
+            return refuse(
+                "id_from",
+                "needs one shard, since each knows only its own responses; raise `producers`",
+            );
+        }
+        let producers = usize::from(profile.workload.all_producers()) * usize::from(profile.shards);
+        if self.connections() < producers {
+            return refuse(
+                "connections",
+                format!("must be at least {producers}, which is one for each producer"),
+            );
+        }
+        match messages {
+            Some(messages) => requests.request(messages.example(), &mut Values::new(first_id(0))).map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a placeholder in a name, where nothing would fill it.
@@ -274,7 +390,7 @@ impl ServiceConfig {
         if pattern.is_empty() {
             return refuse("dead_letters", "must be a name, or `none`");
         }
-        if service::matches(pattern, &self.to) {
+        if !self.to.is_empty() && service::matches(pattern, &self.to) {
             return refuse(
                 "dead_letters",
                 "also matches where the messages are sent, so each would count as failed",
@@ -292,7 +408,14 @@ impl ServiceConfig {
 
     /// Checks that the table names where to send, and a way to see what the service does.
     fn check_names(&self) -> Result<(), KeyProblem> {
-        if self.to.is_empty() {
+        if self.sees_only_responses() {
+            let names = [&self.group, &self.results, &self.dead_letters, &self.field];
+            if names.iter().any(|name| name.is_some()) || !self.to.is_empty() {
+                return refuse("server", "must name the broker that has the service's topics and groups");
+            }
+            return Ok(());
+        }
+        if self.to.is_empty() && (self.url.is_none() || self.group.is_some()) {
             return refuse(
                 "to",
                 format!("must name the {} that the service reads", self.terms().destination),
@@ -328,7 +451,15 @@ impl ServiceConfig {
                 "must be given with results, and only with them: it says where each has the {{id}}, like `body.order_id`",
             );
         }
-        if reads_results && messages.is_some_and(|messages| !messages.has_ids()) {
+        let has_other_id =
+            self.id_from.is_some() || self.requests()?.is_some_and(|requests| requests.has_id());
+        if reads_results && !has_other_id && messages.is_some_and(|messages| !messages.has_ids()) {
+            if self.url.is_some() {
+                return refuse(
+                    "match",
+                    "needs {{id}} or {{uuid}} in every request, or --id-from for an id that the service makes",
+                );
+            }
             return refuse(
                 "match",
                 "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header. A dump's \
@@ -346,7 +477,7 @@ impl ServiceConfig {
 
     /// Refuses keys, fields and routing where the broker has none. `sends_keys` says that the load's messages have keys.
     fn check_against_broker(&self, sends_keys: bool) -> Result<(), KeyProblem> {
-        let server = &self.server;
+        let server = self.server.as_deref().unwrap_or(NAME);
         let terms = self.terms();
         if !terms.has_keys {
             if self.expect.iter().any(|expectation| expectation.place == IdPlace::Key) {
@@ -375,6 +506,16 @@ impl ServiceConfig {
     }
 }
 
+impl ServiceConfig {
+    /// Adds what is not in the user's table: the broker's own name, and the token of the environment.
+    fn completed(self, server: Option<&str>) -> Self {
+        let token = std::env::var(TOKEN_VARIABLE).ok().filter(|_| self.url.is_some());
+        // A token that was read from a file ends in a line break.
+        let token = token.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()).map(Token);
+        Self { server: server.map(str::to_owned), token, ..self }
+    }
+}
+
 /// Whether the messages of a load have keys.
 pub(crate) fn sends_keys(profile: &Profile) -> bool {
     // The check of the profile's files reports messages that cannot be read.
@@ -389,10 +530,11 @@ fn refuse(key: &'static str, reason: impl Into<String>) -> Result<(), KeyProblem
 impl SubjectRequest {
     /// The keys of its table that describe the service; `None` unless it is one, and they can be read.
     pub fn service(&self) -> Option<ServiceConfig> {
-        let Kind::Service(Some(server)) = self.backend.0 else { return None };
+        let Kind::Service(server) = self.backend.0 else { return None };
         let mut own = self.overrides.clone();
         own.retain(|key, _| keys().contains(&key));
-        Some(ServiceConfig { server: server.name().to_owned(), ..own.try_into().ok()? })
+        let config: ServiceConfig = own.try_into().ok()?;
+        Some(config.completed(server.map(Server::name)))
     }
 
     /// The same subject as a client of its broker.
@@ -413,7 +555,8 @@ pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<
     if workload.message.is_none() {
         return Some("a service needs its own messages: give `workload.message` in place of `payload`");
     }
-    if profile.shards > 1 && request.backend.server_kinds().iter().any(|server| server.name() == "rabbitmq") {
+    let is_on_rabbitmq = request.backend.server_kinds().iter().any(|server| server.name() == "rabbitmq");
+    if profile.shards > 1 && is_on_rabbitmq && !request.overrides.contains_key("url") {
         return Some(
             "RabbitMQ does not tell where a message is in its queue, so one shard must send them all; raise `producers`",
         );
@@ -429,9 +572,7 @@ pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<
         return Some("the run breaks neither a service nor its broker");
     }
     if profile.phases.iter().any(|phase| phase.model == Model::Closed) {
-        return Some(
-            "a closed phase would send as fast as the broker takes messages; give each phase a rate",
-        );
+        return Some("a closed phase would send as fast as the messages are taken; give each phase a rate");
     }
     None
 }
@@ -444,23 +585,30 @@ pub(super) fn configure(
 ) -> Result<Configured, SettingsError> {
     check_leaves_broker_alone(source)?;
     let broker = source.request.broker_of_service();
-    let config = read_own_keys(source, broker.backend.name())?;
+    let server = source.request.backend.server_kinds().first().map(|server| server.name());
+    let config = read_own_keys(source)?.completed(server);
     if let Some((key, reason)) = config.problem(source.profile) {
         return Err(source.refuse_key(&[key], reason));
     }
 
-    let of_broker =
-        configure_from(Source { request: &broker, ..source }, endpoints, name).map_err(|error| {
-            // The client's error lists only its own keys, and not those of a service.
-            match misspelt_key(&broker.overrides) {
-                Some((wrong, meant)) => {
-                    source.refuse_key(&[wrong], format!("is unknown (did you mean `{meant}`?)"))
-                }
-                None => error,
-            }
-        })?;
-    let queue: QueueConfig = of_broker.client.into_queue().ok_or_else(|| source.refuse("has no broker"))?;
-    let json: Value = json!({ NAME: config, BROKER: of_broker.json });
+    // The client's error lists only its own keys, and not those of a service.
+    let name_slip = |error| match misspelt_key(&broker.overrides) {
+        Some((wrong, meant)) => source.refuse_key(&[wrong], format!("is unknown (did you mean `{meant}`?)")),
+        None => error,
+    };
+    let mut json: Value = json!({ NAME: config });
+    if let Some(Token(token)) = &config.token {
+        json[TOKEN] = token.as_str().into();
+    }
+    let mut queue = None;
+    if server.is_some() {
+        let of_broker =
+            configure_from(Source { request: &broker, ..source }, endpoints, name).map_err(name_slip)?;
+        queue = Some(of_broker.client.into_queue().ok_or_else(|| source.refuse("has no broker"))?);
+        json[BROKER] = of_broker.json;
+    } else if let Some(key) = broker.overrides.keys().next() {
+        return Err(name_slip(source.refuse_key(&[key], "is no key of a service without a `server`")));
+    }
     Ok(Configured { client: ClientSettings::Service { config: Box::new(config), queue }, json })
 }
 
@@ -482,8 +630,8 @@ fn check_leaves_broker_alone(source: Source<'_>) -> Result<(), SettingsError> {
 }
 
 /// Reads the keys that describe the service. They are added one at a time, so that an error names the wrong one.
-fn read_own_keys(source: Source<'_>, server: &str) -> Result<ServiceConfig, SettingsError> {
-    let mut table = json!({ "server": server, "to": "" });
+fn read_own_keys(source: Source<'_>) -> Result<ServiceConfig, SettingsError> {
+    let mut table = json!({});
     for (key, value) in &source.request.overrides {
         if key != "server" && keys().contains(&key.as_str()) {
             table[key] = json!(value);

@@ -2,7 +2,8 @@
 //! module only records when it is done with each.
 //!
 //! If the user gave `--results`, a message is done when its result arrives. Otherwise it is done when the broker shows
-//! that the service's consumer group has passed it, for example by committing its offset.
+//! that the service's consumer group has passed it, for example by committing its offset. Without a broker, it is done
+//! at its response.
 //!
 //! A service passes only on proof. So at the end, what we saw is compared with the broker's own counts. If they differ,
 //! the service is not verified, which is neither a pass nor blame.
@@ -29,6 +30,7 @@ mod detours;
 pub(super) mod group;
 mod outcome;
 mod reading;
+mod responses;
 pub(super) mod results;
 
 /// What the observers have seen beyond the ledger and the latencies.
@@ -167,15 +169,30 @@ pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
             detours::read_dead_letters(service, reader, &records, &spec.stop).await;
         }
     };
+    let responding = async {
+        if let Some(accepted) = service.endpoint().and_then(|endpoint| endpoint.accepted.as_ref()) {
+            responses::record(accepted, &records, &spec.stop).await;
+        }
+    };
     let _ = ready.send(Ok(()));
-    tokio::join!(reading, counting, tracing, watching);
+    tokio::join!(reading, counting, tracing, watching, responding);
     records.into_inner().into_result(clock::now())
 }
 
 impl Seen {
     /// Adds the service's figures to a trial that has its verdict on delivery, with the reason if the service is not
     /// verified.
-    pub(super) fn describe(self, trial: &mut Trial, service: &Service, profile: &Profile) {
+    pub(super) fn describe(mut self, trial: &mut Trial, service: &Service, profile: &Profile) {
+        if let Some(endpoint) = service.endpoint() {
+            let tally = endpoint.tally.lock();
+            // A short load ends before the tally gives up.
+            if let Some(complaint) = tally.complaint() {
+                endpoint.fail(&complaint);
+            }
+            tally.blame_bound(trial);
+            self.gaps.extend(tally.gap());
+            self.figures.http = Some(tally.figures());
+        }
         self.add_to(trial, &service.config, &service.under_way, profile);
     }
 }

@@ -1,5 +1,6 @@
 //! What somebody's service did in a trial, as its broker showed it.
 
+use std::collections::BTreeMap;
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,9 @@ mod shards;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceFigures {
+    /// `None` unless its messages were HTTP requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub http: Option<HttpFigures>,
     /// `None` unless its group was watched.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<GroupFigures>,
@@ -35,6 +39,36 @@ pub struct ServiceFigures {
     /// Whether the messages that the trial did not see done may be done all the same. They are no backlog then.
     #[serde(skip_serializing_if = "Not::not")]
     pub may_be_done: bool,
+}
+
+/// What became of a service's HTTP requests.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HttpFigures {
+    /// `HTTP/1.1` or `HTTP/2`.
+    pub protocol: String,
+    /// The number of responses with each status.
+    pub statuses: BTreeMap<String, u64>,
+    /// The requests without a whole response within the timeout.
+    pub timed_out: u64,
+    /// The requests whose connection could not be opened, or broke.
+    pub disconnected: u64,
+    /// The accepted requests whose response had no id at `id_from`.
+    pub without_id: u64,
+}
+
+impl HttpFigures {
+    /// Adds those of another shard or trial.
+    #[must_use]
+    pub fn merged(mut self, other: Self) -> Self {
+        for (status, count) in other.statuses {
+            *self.statuses.entry(status).or_default() += count;
+        }
+        self.timed_out += other.timed_out;
+        self.disconnected += other.disconnected;
+        self.without_id += other.without_id;
+        self
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

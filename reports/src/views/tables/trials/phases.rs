@@ -64,7 +64,7 @@ fn columns(run: &Concluded, further: &[(Metric, Scale)]) -> Vec<(Metric, Scale)>
     };
     let usual: &[Metric] = match run.counted {
         // A service's response is its time from end to end.
-        _ if run.kind.is_behind_broker => &OF_MESSAGES[1..7],
+        _ if run.kind.is_behind_broker() => &OF_MESSAGES[1..7],
         Counted::Messages if run.latency_metric(&usual_phase) == Metric::EndToEndP95 => &OF_MESSAGES,
         _ => &OF_OPERATIONS,
     };

@@ -16,6 +16,10 @@ impl ServiceConfig {
         broker: &QueueConfig,
         profile: &Profile,
     ) -> Result<Vec<String>, QueueError> {
+        // The run does not know where the service behind a URL puts its messages.
+        if self.to.is_empty() {
+            return Ok(Vec::new());
+        }
         // The check of the profile's files reports messages that cannot be read.
         let Ok(Some(outline)) = profile.message_outline() else { return Ok(Vec::new()) };
         let keys = if outline.has_unique_keys() {

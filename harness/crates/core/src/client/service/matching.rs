@@ -2,11 +2,12 @@
 
 use std::cell::OnceCell;
 
+use bytes::Bytes;
 use queuebench_queue::message::Message;
 use serde_json::Value;
 
-use super::Ids;
 use super::fields::{is_name_of_field, is_name_of_header};
+use super::{Ids, given_ids};
 use crate::description::service::{Expectation, IdPlace};
 use crate::profile::json_in;
 
@@ -28,9 +29,33 @@ pub(crate) enum Fit {
 /// What an expectation calls a key, a header or a field that is not there.
 const ABSENT: &str = "null";
 
+/// The kind of id that a result has.
+#[derive(Clone, Copy)]
+pub(crate) enum Sought {
+    Own(Ids),
+    /// One that the service has made. The *number* of a match is then the fingerprint of what may be such an id.
+    Given,
+}
+
+impl Sought {
+    fn find_all(self, text: &[u8], end: u64, visit: &mut dyn FnMut(u64)) {
+        match self {
+            Self::Own(ids) => ids.find_all(text, end, visit),
+            Self::Given => given_ids::candidates(text, visit),
+        }
+    }
+
+    fn find_in_json(self, value: &Value, end: u64, visit: &mut dyn FnMut(u64)) {
+        match self {
+            Self::Own(ids) => ids.find_in_json(value, end, visit),
+            Self::Given => given_ids::candidates_in_json(value, visit),
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Matcher<'a> {
-    pub(crate) ids: Ids,
+    pub(crate) ids: Sought,
     pub(crate) place: &'a IdPlace,
     pub(crate) expect: &'a [Expectation],
 }
@@ -305,6 +330,22 @@ pub(super) fn has_value_at(message: &Message, place: &IdPlace) -> bool {
     }
 }
 
+/// Returns the first text or number at a `path` into the JSON of `body`, or without a path the whole body.
+pub(super) fn text_at(body: Bytes, path: &[String]) -> Option<Bytes> {
+    if path.is_empty() {
+        // A body may be one text of JSON.
+        return Some(serde_json::from_slice::<String>(&body).map_or(body, Bytes::from));
+    }
+    let (_, json) = json_in(&body)?;
+    let mut found = None;
+    walk(&json, path, 0, None, &mut |field, _| match field {
+        Value::String(text) if found.is_none() => found = Some(text.clone().into()),
+        Value::Number(number) if found.is_none() => found = Some(number.to_string().into()),
+        _ => {}
+    });
+    found
+}
+
 /// Visits the fields at `path`, of which `depth` steps are taken. A name that meets an array goes into each of its items.
 /// A field that is not there is `null`.
 fn walk<'a>(
@@ -352,7 +393,8 @@ mod tests {
     fn find_in(result: &Message, place: &str, expect: &[&str]) -> Vec<u64> {
         let expect = Vec::from_iter(expect.iter().map(|text| text.parse().unwrap()));
         let mut found = Vec::new();
-        Matcher { ids: IDS, place: &place.parse().unwrap(), expect: &expect }.find(result, 10, &mut found);
+        Matcher { ids: Sought::Own(IDS), place: &place.parse().unwrap(), expect: &expect }
+            .find(result, 10, &mut found);
         let mark = |fit| match fit {
             Fit::Expected => 0,
             Fit::Unexpected => 100,
@@ -401,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_shown_without_the_items_of_others() {
-        let matcher = Matcher { ids: IDS, place: &IdPlace::Body(Vec::new()), expect: &[] };
+        let matcher = Matcher { ids: Sought::Own(IDS), place: &IdPlace::Body(Vec::new()), expect: &[] };
         let batch = Message::new(r#"{"items":[{"id":7,"name":"Ada"},{"id":1234567890123452}],"tags":[1,2]}"#);
         assert_eq!(
             matcher.without_others(2, &batch).payload,
@@ -442,7 +484,7 @@ mod tests {
         assert_eq!(find(parts, "body.id", &["body.parts.ok=true"]), [101]);
         for place in ["body.items.id", "body.items"] {
             assert_eq!(find(body, place, &["body.items.ok=true", "body.kind=bill"]), [1, 102, 103]);
-            let matcher = Matcher { ids: IDS, place: &place.parse().unwrap(), expect: &[] };
+            let matcher = Matcher { ids: Sought::Own(IDS), place: &place.parse().unwrap(), expect: &[] };
             let part = matcher.part_for(2, &Message::new(body.replace('#', "123456789012345")));
             assert_eq!(part.payload, r#"{"id":1234567890123452,"ok":false}"#);
         }
@@ -452,7 +494,7 @@ mod tests {
     fn only_the_places_with_another_value_are_unmet() {
         let expect: [Expectation; 3] =
             ["body.kind=bill", "body.status=OK", "body.status=SKIPPED"].map(|text| text.parse().unwrap());
-        let matcher = Matcher { ids: IDS, place: &IdPlace::Body(Vec::new()), expect: &expect };
+        let matcher = Matcher { ids: Sought::Own(IDS), place: &IdPlace::Body(Vec::new()), expect: &expect };
         let result = Message::new(r#"{"id":1234567890123452,"kind":"bill","status":"FAILED"}"#);
         assert_eq!(matcher.unmet_places(2, &result), ["body.status"]);
     }

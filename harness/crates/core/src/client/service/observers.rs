@@ -76,7 +76,9 @@ pub async fn check_names(
     profile: &Profile,
 ) -> Result<(), QueueError> {
     let to = config.destination(profile);
-    service::attach(broker, &to).await?.close(CLOSE_LIMIT).await?;
+    if config.url.is_none() {
+        service::attach(broker, &to).await?.close(CLOSE_LIMIT).await?;
+    }
     let mut places = Vec::new();
     if let Some(groups) = Groups::find(config, broker, &to).await? {
         places.extend(groups.stages_to_read(config).into_iter().map(|(_, from)| from));
@@ -92,7 +94,7 @@ pub async fn check_names(
 fn destination_of_dead_letters(config: &ServiceConfig, to: &Destination) -> Option<Destination> {
     let name = config.dead_letters()?;
     Some(Destination {
-        input_name: Some(to.name.clone()),
+        input_name: Some(to.name.clone()).filter(|name| !name.is_empty()),
         published: to.published.clone(),
         ..destination(config, name, Role::DeadLetters)
     })

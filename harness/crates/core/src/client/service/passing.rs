@@ -37,6 +37,13 @@ pub(crate) struct Poll {
     unplaced: u64,
 }
 
+impl Poll {
+    /// Leaves out the messages that cannot be in the queue yet, since it has got only so many.
+    pub(crate) fn within(self, added: u64) -> Self {
+        Self { unplaced: self.unplaced.min(added), ..self }
+    }
+}
+
 pub(crate) struct Passing {
     sight: Sight,
     partitions: BTreeMap<u32, Partition>,

@@ -13,7 +13,7 @@ use queuebench_queue::{
 };
 
 use super::lines::Lines;
-use super::{Sent, Service, UnderWay};
+use super::{Entrance, Sent, Service, UnderWay, http};
 use crate::clock;
 use crate::description::service::NAME;
 use crate::envelope::{Envelope, Received};
@@ -21,12 +21,18 @@ use crate::profile::{MessageSet, Values};
 
 #[derive(Clone)]
 pub(crate) struct ServicePublisher {
-    client: <SingleQueue as Queue>::Publisher,
+    client: Client,
     outcomes: Arc<Outcomes>,
     messages: Arc<MessageSet>,
     lines: Arc<Lines>,
     id_header: Option<&'static str>,
     trial_id: u64,
+}
+
+#[derive(Clone)]
+enum Client {
+    Broker(<SingleQueue as Queue>::Publisher),
+    Http(Arc<http::Client>),
 }
 
 /// Lies between the broker's client and the trial's own sink.
@@ -70,9 +76,16 @@ impl ServicePublisher {
             published: service.published.clone(),
             in_flight: Mutex::default(),
         });
-        let sink: Arc<dyn Completions> = Arc::new(SinkOfPlaces(Arc::clone(&outcomes) as _));
+        let client = match &service.entrance {
+            Entrance::Broker(queue) => {
+                Client::Broker(queue.publisher(Arc::new(SinkOfPlaces(Arc::clone(&outcomes) as _))).await?)
+            }
+            Entrance::Http(endpoint) => {
+                Client::Http(Arc::new(http::Client::open(endpoint, Arc::clone(&outcomes.of_trial)).await?))
+            }
+        };
         Ok(Self {
-            client: service.queue.publisher(sink).await?,
+            client,
             outcomes,
             messages: Arc::clone(&service.messages),
             lines: Arc::clone(&service.lines),
@@ -82,9 +95,8 @@ impl ServicePublisher {
     }
 
     /// The user's message for a planned one. That gives its key to a message that has none.
-    fn exchange(&self, sent: Sent, planned: Message) -> Message {
-        let ids = self.outcomes.under_way.ids;
-        let mut message = self.messages.message(self.lines.take(), &mut Values::new(ids.id(sent)));
+    fn exchange(&self, planned: Message, values: &mut Values) -> Message {
+        let mut message = self.messages.message(self.lines.take(), values);
         if message.key.is_empty() {
             message.key = planned.key;
         }
@@ -104,10 +116,18 @@ impl Publisher for ServicePublisher {
             return Err(PublishError::Invalid { backend: NAME, reason: "it has no envelope".to_owned() });
         };
         let sent = Sent { producer, sequence, phase, due };
+        let mut values = Values::new(self.outcomes.under_way.ids.id(sent));
+        let message = self.exchange(planned, &mut values);
+        let client = match &self.client {
+            Client::Broker(client) => client,
+            Client::Http(client) => {
+                return client.send(message, &mut values, sent, token).await.map(|()| Submitted::Pending);
+            }
+        };
         // Its result may come before its acknowledgement.
         self.outcomes.under_way.send(sent);
         self.outcomes.in_flight.lock().insert(token.0, (sent, None));
-        let submitted = self.client.publish(self.exchange(sent, planned), token).await;
+        let submitted = client.publish(message, token).await;
         match submitted {
             Ok(Submitted::Pending) => {}
             Ok(Submitted::Acknowledged) => self.outcomes.settle(token, Outcome::Acknowledged),
@@ -126,6 +146,9 @@ impl Publisher for ServicePublisher {
     }
 
     async fn flush(&self, deadline: Duration) -> usize {
-        self.client.flush(deadline).await
+        match &self.client {
+            Client::Broker(client) => client.flush(deadline).await,
+            Client::Http(client) => client.flush(deadline).await,
+        }
     }
 }

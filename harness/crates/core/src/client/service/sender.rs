@@ -1,9 +1,11 @@
 //! Tells whose message a retry or a dead letter is. A service may have wrapped it, so the id may be anywhere.
 
+use std::sync::Arc;
+
 use queuebench_queue::message::Message;
 
-use super::Ids;
 use super::matching::{has_value_at, locate};
+use super::{GivenIds, Ids, given_ids};
 use crate::description::service::IdPlace;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -19,12 +21,18 @@ pub(crate) struct Senders {
     ids: Ids,
     /// Where our messages have their id; `None` if a service would put a new one there.
     home: Option<IdPlace>,
+    given: Option<Arc<GivenIds>>,
 }
 
 impl Senders {
     /// `first` is the trial's first message.
     pub(crate) fn new(ids: Ids, first: &Message) -> Self {
-        Self { ids, home: locate(ids, first, 1).filter(|place| !names_the_message(place)) }
+        Self { ids, home: locate(ids, first, 1).filter(|place| !names_the_message(place)), given: None }
+    }
+
+    /// For a service that makes a message of each request. That may have any form, and one of the `given` ids.
+    pub(crate) fn behind_url(self, given: Option<Arc<GivenIds>>) -> Self {
+        Self { home: None, given, ..self }
     }
 
     /// Who sent `message`, by the ids in it. The numbers of all messages so far are below `end`.
@@ -33,6 +41,11 @@ impl Senders {
         let values = message.headers.iter().map(|(_, value)| value);
         for part in values.chain([&message.key, &message.payload]) {
             self.ids.find_all(part, self.ids.end_of_all(end), &mut |number| numbers.push(number));
+            if let Some(given) = &self.given {
+                given_ids::long_candidates(part, &mut |fingerprint| {
+                    numbers.extend(given.number_of(fingerprint))
+                });
+            }
         }
         if numbers.is_empty() {
             let is_of_other = self.home.as_ref().is_some_and(|home| has_value_at(message, home));

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -10,11 +11,13 @@ use queuebench_queue::Outcome;
 use queuebench_queue::service::{GroupState, Place, Sight};
 
 use super::passing::{Passed, Passing, Poll, Way};
-use super::{Fit, Ids, Match, Sent};
+use super::{Fit, GivenIds, Ids, Match, Sent};
 use crate::clock::Nanos;
 
 pub(crate) struct UnderWay {
     pub(crate) ids: Ids,
+    /// Present if the service makes the ids that its results have.
+    pub(crate) given_ids: Option<Arc<GivenIds>>,
     /// Present if the group is watched.
     passing: Option<Mutex<Passing>>,
     /// Present if results are read. By the message's number.
@@ -61,6 +64,7 @@ impl UnderWay {
     ) -> Self {
         Self {
             ids,
+            given_ids: None,
             passing: group.map(|(sight, first, way)| Mutex::new(Passing::new(sight, first, way, now))),
             awaited: has_results.then(Mutex::default),
             numbers_end: AtomicU64::new(0),
@@ -189,6 +193,13 @@ impl UnderWay {
         } else {
             Effect::StillAwaited
         }
+    }
+
+    /// Whether the message `number` is awaited, and was due only after `time`.
+    pub(crate) fn is_due_after(&self, number: u64, time: Nanos) -> bool {
+        self.awaited
+            .as_ref()
+            .is_some_and(|all| all.lock().get(&number).is_some_and(|one| one.message.due > time))
     }
 
     /// How many of the messages that are still awaited are like this.

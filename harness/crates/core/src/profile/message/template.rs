@@ -58,7 +58,7 @@ impl Placeholder {
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "`{{{{{0}}}}}` is no placeholder; want {{{{id}}}}, {{{{uuid}}}}, {{{{now}}}} or {{{{now_ms}}}}, or in a key or a header \
+    "`{{{{{0}}}}}` is no placeholder; want {{{{id}}}}, {{{{uuid}}}}, {{{{now}}}} or {{{{now_ms}}}}, or in a key, a header or a URL \
      {{{{body.FIELD}}}}"
 )]
 pub(super) struct UnknownPlaceholder(String);
@@ -212,6 +212,11 @@ impl Template {
     /// Returns the text with each placeholder replaced by its value from `values`. A field that the body lacks becomes
     /// empty. A template without placeholders is returned without a copy.
     pub(super) fn fill(&self, values: &mut Values) -> Bytes {
+        self.fill_with(values, |filled, text| filled.extend_from_slice(text.as_bytes()))
+    }
+
+    /// The same, but `write_text` appends each text that comes from the body.
+    pub(super) fn fill_with(&self, values: &mut Values, write_text: fn(&mut Vec<u8>, &str)) -> Bytes {
         if self.places.is_empty() {
             return self.text.clone();
         }
@@ -225,7 +230,10 @@ impl Template {
                 Placeholder::Now => write!(filled, "{:.3}", values.now()),
                 Placeholder::NowMs => write!(filled, "{}", values.now().as_millisecond()),
                 Placeholder::Field(pointer) => match values.body.pointer(pointer) {
-                    Some(Value::String(text)) => filled.write_all(text.as_bytes()),
+                    Some(Value::String(text)) => {
+                        write_text(&mut filled, text);
+                        Ok(())
+                    }
                     Some(other) => write!(filled, "{other}"),
                     None => Ok(()),
                 },

@@ -4,15 +4,18 @@
 //! why our observations prove nothing.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use queuebench_model::Arrivals;
+use queuebench_queue::message::Message;
 use queuebench_queue::service::{Gap, Results};
 use tokio_util::sync::CancellationToken;
 
 use super::Records;
 use super::reading::read_all;
 use crate::client::service::{Sender, Service};
+use crate::clock::{self, Nanos};
 
 /// Reads the stage at `index` until `stop`, and counts its messages by sender: us, others or unknown. Adds a gap if some
 /// may have been missed. Without results, a message that arrives there after it counted as done is a gap too.
@@ -91,20 +94,31 @@ pub(super) async fn read_dead_letters(
     let mut figures = Arrivals::named(name);
     let mut keeps_ids = false;
     let mut unseen = None;
+    let mut count = |sender| match sender {
+        Sender::Us(messages) => {
+            keeps_ids = true;
+            for (producer, sequence) in messages {
+                // A failed message will have no result, so the trial stops waiting for one.
+                under_way.give_up(producer, sequence);
+                records.borrow_mut().failed.insert((producer, sequence));
+            }
+        }
+        Sender::Other => figures.of_others += 1,
+        Sender::Unknown => figures.unidentified += 1,
+    };
+    let sender_of = |message: &Message| senders.sender_of(message, under_way.numbers_end());
+    // A dead letter may come before the response that has its id. Those wait here until that response is overdue.
+    let mut early: VecDeque<(Message, Nanos)> = VecDeque::new();
+    let overdue_ns = 2 * clock::nanos(config.timeout.0);
     let gap = read_all(&mut *source, stop, |arrival| {
         for message in arrival.messages {
-            match senders.sender_of(&message, under_way.numbers_end()) {
-                Sender::Us(messages) => {
-                    keeps_ids = true;
-                    for (producer, sequence) in messages {
-                        // A failed message will have no result, so the trial stops waiting for one.
-                        under_way.give_up(producer, sequence);
-                        records.borrow_mut().failed.insert((producer, sequence));
-                    }
-                }
-                Sender::Other => figures.of_others += 1,
-                Sender::Unknown => figures.unidentified += 1,
+            match sender_of(&message) {
+                Sender::Unknown if under_way.given_ids.is_some() => early.push_back((message, arrival.at)),
+                sender => count(sender),
             }
+        }
+        while let Some((message, _)) = early.pop_front_if(|(_, at)| *at + overdue_ns < arrival.at) {
+            count(sender_of(&message));
         }
         if unseen.is_none() {
             unseen = arrival.error.map(ToString::to_string);
@@ -112,6 +126,9 @@ pub(super) async fn read_dead_letters(
         ControlFlow::Continue(())
     })
     .await;
+    for (message, _) in early {
+        count(sender_of(&message));
+    }
     if keeps_ids {
         // The service keeps our ids in its dead letters, so those without an id are not ours.
         figures.of_others += std::mem::take(&mut figures.unidentified);

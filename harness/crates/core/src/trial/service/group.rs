@@ -178,6 +178,11 @@ impl<'a> Watcher<'a> {
         records: &mut Records,
         now: Nanos,
     ) -> Option<String> {
+        // A service may answer a request before it publishes the message, or never publish it. Results would show that.
+        let poll = match state.added {
+            Some(added) if self.config.url.is_some() && self.config.results.is_none() => poll.within(added),
+            _ => poll,
+        };
         let passed = self.under_way.end_poll(poll, state, now);
         self.passed_count += passed.len() as u64;
         let waiting = self.under_way.not_passed().max(self.under_way.in_stages());
@@ -189,7 +194,10 @@ impl<'a> Watcher<'a> {
         self.movement.figures.further_deliveries = if is_unclear { surplus } else { None };
         // A broker also moves a group past the messages that it removes. Fewer deliveries than passed messages show
         // that.
-        let has_skipped = state.deliveries.is_some_and(|count| count < self.passed_count);
+        // A request that the service has dropped is not delivered either.
+        let queued =
+            self.passed_count.min(state.added.filter(|_| self.config.url.is_some()).unwrap_or(u64::MAX));
+        let has_skipped = state.deliveries.is_some_and(|count| count < queued);
         let removed = if has_skipped { Some(Gap::removed()) } else { None };
         if self.under_way.ids.shard.of > 1 {
             self.movement.figures.deliveries = state.deliveries;
@@ -210,6 +218,17 @@ impl<'a> Watcher<'a> {
     pub(in crate::trial) fn finish(self, seen: &mut Seen, grown: &[Neighbour], now: Nanos) {
         let Movement { mut figures, standstill_ns, before: last, .. } = self.movement;
         figures.not_passed = self.under_way.not_passed();
+        let accepted = self.passed_count + figures.not_passed;
+        if let Some(added) = last.added.filter(|added| *added < accepted && self.config.url.is_some())
+            && self.config.results.is_none()
+        {
+            let cause = format!(
+                "`{}` got only {added} messages for {accepted} accepted requests; --results shows which were finished",
+                self.config.to
+            );
+            // The group cannot be blamed for messages that it never had.
+            seen.gaps.push(Gap { cause, explains_missing: true });
+        }
         figures.unfollowed = grown.iter().map(|one| unfollowed(one, self.config.group.as_ref())).collect();
         if let Some(passing) = self.under_way.passing() {
             // The group also works on these topics, which grew too. Our messages may have gone on to them.

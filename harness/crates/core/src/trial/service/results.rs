@@ -3,10 +3,12 @@
 //! A *result* is a message that the service publishes when it has handled one of ours. A *gap* is a reason why our
 //! observations prove nothing.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::ops::ControlFlow;
+use std::rc::Rc;
+use std::time::Duration;
 
 use queuebench_model::ResultFigures;
 use queuebench_queue::message::Message;
@@ -16,16 +18,18 @@ use tokio_util::sync::CancellationToken;
 use super::Records;
 use super::reading::{Arrival, RETRY_PAUSE, read_all};
 use crate::client::service::{
-    Effect, Fit, Match, Matcher, Service, UnderWay, describe_fields, locate, places, show,
+    Effect, Fit, GivenIds, Match, Matcher, Service, Sought, UnderWay, describe_fields, locate, places, show,
     without_credentials_of,
 };
 use crate::clock::{self, Nanos};
 use crate::description::service::{IdPlace, ServiceConfig};
 use crate::event::{Event, TerminalOnly};
 
+mod early;
 mod repeats;
 mod typical;
 
+use early::{EarlyResult, EarlyResults};
 use repeats::Repeats;
 use typical::Typical;
 
@@ -34,6 +38,9 @@ use typical::Typical;
 const MISPLACED_NS: Nanos = 2_000_000_000;
 /// At most this many messages keep their last unexpected result. The summary describes one as an example.
 const EXAMPLES_MAX: usize = 1_024;
+
+/// How often the results that came before their responses are looked at again.
+const EARLY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A result that matched nothing, while none has matched yet.
 struct Unmatched {
@@ -57,6 +64,7 @@ pub(in crate::trial) struct Reader<'a> {
     /// The first result that we could not read.
     unreadable: Option<Message>,
     typical: Typical,
+    early: EarlyResults,
     /// Kept for its memory.
     found: Vec<Match>,
 }
@@ -69,9 +77,11 @@ pub(super) async fn read(
     records: &RefCell<Records>,
     stop: &CancellationToken,
 ) {
-    let Some(mut reader) = Reader::new(&service.config, &service.under_way) else { return };
+    let Some(reader) = Reader::new(&service.config, &service.under_way) else { return };
+    let reader = RefCell::new(reader);
     let mut unseen = None;
-    let gap = read_all(&mut *results, stop, |Arrival { messages, at, error, .. }| {
+    let reading = read_all(&mut *results, stop, |Arrival { messages, at, error, .. }| {
+        let mut reader = reader.borrow_mut();
         for result in messages {
             reader.take(&result, &mut records.borrow_mut(), at);
         }
@@ -83,9 +93,21 @@ pub(super) async fn read(
             }
         }
         if reader.is_hopeless(at) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })
-    .await;
+    });
+    let catching_up = async {
+        while service.under_way.given_ids.is_some() {
+            tokio::time::sleep(EARLY_PAUSE).await;
+            reader.borrow_mut().match_early_results(&mut records.borrow_mut(), clock::now());
+        }
+        std::future::pending().await
+    };
+    let gap = tokio::select! {
+        gap = reading => gap,
+        never = catching_up => never,
+    };
+    let mut reader = reader.into_inner();
     let mut records = records.borrow_mut();
+    reader.match_early_results(&mut records, clock::now());
     let gaps = Vec::from_iter(unseen.into_iter().chain(gap));
     if let Some(complaint) = reader.complaint(gaps.iter().find(|gap| gap.explains_missing)) {
         service.notices.fail(complaint);
@@ -100,10 +122,11 @@ impl<'a> Reader<'a> {
     pub(in crate::trial) fn new(config: &'a ServiceConfig, under_way: &'a UnderWay) -> Option<Self> {
         // If the user has said which results finish a message, differing results need no guessing.
         let is_done_stated = !config.expect.is_empty() || config.results_per_message.is_some();
+        let ids = if under_way.given_ids.is_some() { Sought::Given } else { Sought::Own(under_way.ids) };
         Some(Self {
             config,
             under_way,
-            matcher: Matcher { ids: under_way.ids, place: config.id_place.as_ref()?, expect: &config.expect },
+            matcher: Matcher { ids, place: config.id_place.as_ref()?, expect: &config.expect },
             figures: ResultFigures { timeout_s: config.timeout.0.as_secs_f64(), ..ResultFigures::default() },
             has_matched: false,
             unmatched: None,
@@ -112,6 +135,7 @@ impl<'a> Reader<'a> {
             unexpected: BTreeMap::new(),
             unreadable: None,
             typical: Typical::default(),
+            early: EarlyResults::default(),
             found: Vec::new(),
         })
     }
@@ -120,14 +144,24 @@ impl<'a> Reader<'a> {
     pub(in crate::trial) fn take(&mut self, result: &Message, records: &mut Records, now: Nanos) {
         let ids = self.under_way.ids;
         let end = self.under_way.numbers_end();
+        if self.under_way.given_ids.is_some() {
+            // A message's results must count in their order.
+            self.match_early_results(records, now);
+        }
         self.matcher.find(result, ids.end_of_all(end), &mut self.found);
+        if let Some(given) = self.under_way.given_ids.as_deref() {
+            self.look_up(given, result, now);
+        }
         let is_unreadable = self.found.iter().any(|one| one.fit == Fit::Unreadable);
         if self.found.is_empty() || (is_unreadable && self.matcher.cannot_reach_id(result)) {
             // No match. Until the first match, one such result is kept to advise the user, preferably one that has our
             // id in another place.
             let is_shown_already = self.unmatched.as_ref().is_some_and(|known| known.misplaced.is_some());
             if !self.has_matched && !is_shown_already && end > 0 {
-                let misplaced = locate(ids, result, end).map(|place| (place, now));
+                let misplaced = match self.matcher.ids {
+                    Sought::Own(ids) => locate(ids, result, end).map(|place| (place, now)),
+                    Sought::Given => None,
+                };
                 self.unmatched = Some(Unmatched { result: result.clone(), misplaced });
             }
             self.unmatched_count += 1;
@@ -141,7 +175,60 @@ impl<'a> Reader<'a> {
         if self.found.is_empty() {
             return;
         }
-        if is_unreadable {
+        self.take_own(result, records, now);
+    }
+
+    /// Turns the fingerprints in `found` into the numbers of our messages. The result is kept for the others.
+    fn look_up(&mut self, given: &GivenIds, result: &Message, at: Nanos) {
+        let mut unknown = Vec::new();
+        self.found.retain_mut(|one| match given.number_of(one.number) {
+            Some(number) => {
+                one.number = number;
+                true
+            }
+            None => {
+                unknown.push(*one);
+                false
+            }
+        });
+        if !unknown.is_empty() {
+            let is_of_others = Cell::new(self.found.is_empty());
+            let early = Rc::new(EarlyResult { message: result.clone(), at, is_of_others });
+            unknown.iter().for_each(|one| self.early.keep(one.number, one.fit, &early));
+        }
+    }
+
+    /// Counts the results whose responses have come since the last call, each at the time of its own arrival.
+    fn match_early_results(&mut self, records: &mut Records, now: Nanos) {
+        let Some(given) = self.under_way.given_ids.as_deref() else { return };
+        for fingerprint in given.take_new() {
+            let Some(number) = given.number_of(fingerprint) else { continue };
+            for (early, fit) in self.early.take(fingerprint) {
+                // A result from before the request has the same id by chance, as after a counter was reset.
+                if self.under_way.is_due_after(number, early.at) {
+                    continue;
+                }
+                self.figures.of_others -= u64::from(early.is_of_others.replace(false));
+                if fit != Fit::Unreadable || !self.matcher.cannot_reach_id(&early.message) {
+                    self.has_matched = true;
+                    self.unmatched = None;
+                }
+                self.found = vec![Match { number, fit }];
+                self.take_own(&early.message, records, early.at);
+            }
+        }
+        // A request is given up after the timeout, and a busy thread may notice that late.
+        self.early.drop_before(now.saturating_sub(2 * clock::nanos(self.config.timeout.0)));
+    }
+
+    /// What the matcher knows the message `number` by.
+    fn sought(&self, number: u64) -> u64 {
+        self.under_way.given_ids.as_ref().and_then(|given| given.fingerprint_of(number)).unwrap_or(number)
+    }
+
+    /// Handles a result for the messages in `found`, which this shard has sent.
+    fn take_own(&mut self, result: &Message, records: &mut Records, now: Nanos) {
+        if self.found.iter().any(|one| one.fit == Fit::Unreadable) {
             self.unreadable.get_or_insert_with(|| result.clone());
         } else if let Some(repeats) = &mut self.repeats {
             repeats.note(self.found.iter().map(|one| one.number), result, now);
@@ -194,13 +281,17 @@ impl<'a> Reader<'a> {
     fn samples(&self, sent: &Message) -> Vec<Event> {
         let mut samples = Vec::new();
         if let Some((number, result)) = self.typical.result() {
-            samples.push(sample("a typical result", sent, self.matcher.without_others(number, result)));
+            samples.push(sample(
+                "a typical result",
+                sent,
+                self.matcher.without_others(self.sought(number), result),
+            ));
         }
         if let Some((number, result)) = self.unexpected.first_key_value() {
             samples.push(sample(
                 "a result that fails --expect",
                 sent,
-                self.matcher.part_for(*number, result),
+                self.matcher.part_for(self.sought(*number), result),
             ));
         }
         samples
@@ -213,14 +304,19 @@ impl<'a> Reader<'a> {
             self.count_repeat(number, records);
         }
         if let Some((number, result)) = self.typical.result() {
-            self.figures.typical_fields = Some(describe_fields(&self.matcher.without_others(number, result)));
+            self.figures.typical_fields =
+                Some(describe_fields(&self.matcher.without_others(self.sought(number), result)));
         }
         if let Some((&number, result)) = self.unexpected.first_key_value() {
             self.figures.unexpected_fields =
-                Some(describe_fields(&self.matcher.without_others(number, result)));
-            self.figures.unmet_places = self.matcher.unmet_places(number, result);
+                Some(describe_fields(&self.matcher.without_others(self.sought(number), result)));
+            self.figures.unmet_places = self.matcher.unmet_places(self.sought(number), result);
         }
         let seen = &mut records.seen;
+        if self.early.has_overflowed {
+            let reason = "too many results of others came while it waited for responses with their ids";
+            seen.gaps.push(Gap::unseen(&reason));
+        }
         if copies > 0 && !self.has_matched {
             let results = self.config.results.as_deref().unwrap_or_default();
             let cause =
@@ -278,6 +374,11 @@ impl<'a> Reader<'a> {
             // The results of others prove nothing while our messages wait behind theirs.
             None if self.reached_ours_at().is_none() => return None,
             None if let Some(gap) = gap => format!("The service need not be at fault: {}", gap.cause),
+            None if let Some(id_from) = &self.config.id_from => format!(
+                "A result must have the id that the response has in `{id_from}`, and `match` must name the field of one under 8 characters. \
+                 The fields of the last result are: {}",
+                places(result).join(", ")
+            ),
             None => format!(
                 "The service must copy the {{{{id}}}} or {{{{uuid}}}} into its result. If it needs more than {} for the \
                  first, raise `--timeout`. The last result has no id of this run. Its fields are: {}",

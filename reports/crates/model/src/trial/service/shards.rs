@@ -1,6 +1,6 @@
 //! How the figures of a service add up over shards. Each shard follows its own messages, and all see the same group and results.
 
-use super::{Arrivals, GroupFigures, ResultFigures, ServiceFigures};
+use super::{Arrivals, GroupFigures, HttpFigures, ResultFigures, ServiceFigures};
 use crate::trial::merge::{add_new, combine};
 use crate::{Fact, Trial};
 
@@ -14,6 +14,7 @@ impl ServiceFigures {
             catch_up_s,
             estimated_catch_up_s: later(expected_s(&self), expected_s(&shard))
                 .filter(|_| catch_up_s.is_none()),
+            http: combine(self.http, shard.http, HttpFigures::merged),
             has_gap: self.has_gap || shard.has_gap,
             may_be_done: self.may_be_done || shard.may_be_done,
             group: self.group.zip(shard.group).map(|(known, of_shard)| known.merged(of_shard, sent)),

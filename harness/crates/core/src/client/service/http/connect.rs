@@ -1,0 +1,113 @@
+//! Opens one connection to a service, with TLS and HTTP/2 where both sides have them.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::description::service::Origin;
+
+/// It lets a lost SYN be sent again twice.
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// The most requests at once on a connection of HTTP/2. RFC 9113 asks a server to allow at least so many.
+pub(super) const STREAMS_MAX: usize = 100;
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+pub(super) enum Connection {
+    Http1(http1::SendRequest<Full<Bytes>>),
+    Http2(Arc<Multiplexed>),
+}
+
+/// A connection of HTTP/2. Each request holds a reference to it.
+pub(super) struct Multiplexed {
+    pub(super) sender: http2::SendRequest<Full<Bytes>>,
+    /// How many requests its server allows at once. Further ones would wait inside hyper.
+    pub(super) streams: Arc<AtomicUsize>,
+}
+
+pub(super) struct Connector {
+    pub(super) origin: Origin,
+    tls: Option<TlsConnector>,
+    /// Whether the user has said that the server speaks HTTP/2.
+    knows_http2: bool,
+}
+
+impl Connector {
+    pub(super) fn new(origin: &Origin, knows_http2: bool) -> io::Result<Self> {
+        let tls = if origin.is_encrypted() { Some(tls(knows_http2)?) } else { None };
+        Ok(Self { origin: origin.clone(), tls, knows_http2 })
+    }
+
+    /// Opens a connection, and drives it on the caller's runtime until its sender is dropped.
+    pub(super) async fn connect(&self) -> io::Result<Connection> {
+        // Only a few requests connect, so the others should not carry this large future.
+        let connecting = tokio::time::timeout(CONNECT_LIMIT, Box::pin(self.handshake())).await;
+        connecting.unwrap_or_else(|_| Err(io::Error::other(format!("no answer within {CONNECT_LIMIT:?}"))))
+    }
+
+    async fn handshake(&self) -> io::Result<Connection> {
+        let (stream, is_http2) = self.stream().await?;
+        // A request in flight gets any error of its connection.
+        if !is_http2 {
+            let (sender, connection) =
+                http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+            tokio::spawn(connection);
+            return Ok(Connection::Http1(sender));
+        }
+        let (sender, mut connection) =
+            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        let streams = Arc::new(AtomicUsize::new(STREAMS_MAX));
+        let allowed = Arc::clone(&streams);
+        tokio::spawn(std::future::poll_fn(move |context| {
+            allowed.store(connection.current_max_send_streams().clamp(1, STREAMS_MAX), Relaxed);
+            Pin::new(&mut connection).poll(context)
+        }));
+        Ok(Connection::Http2(Arc::new(Multiplexed { sender, streams })))
+    }
+
+    /// Also returns whether the stream is for HTTP/2.
+    async fn stream(&self) -> io::Result<(Box<dyn Stream>, bool)> {
+        let plain = TcpStream::connect((self.origin.host(), self.origin.port())).await?;
+        plain.set_nodelay(true)?;
+        let Some(tls) = &self.tls else { return Ok((Box::new(plain), self.knows_http2)) };
+        let name = ServerName::try_from(self.origin.host().to_owned()).map_err(io::Error::other)?;
+        let encrypted = tls.connect(name, plain).await.map_err(|error| {
+            io::Error::other(format!("TLS failed ({error}). SSL_CERT_FILE names an authority of your own"))
+        })?;
+        let is_http2 = self.knows_http2 || encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok((Box::new(encrypted), is_http2))
+    }
+}
+
+/// Trusts the authorities of the system.
+fn tls(knows_http2: bool) -> io::Result<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
+    let provider = Arc::new(ring::default_provider());
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    config.alpn_protocols.push(b"h2".to_vec());
+    if !knows_http2 {
+        config.alpn_protocols.push(b"http/1.1".to_vec());
+    }
+    Ok(Arc::new(config).into())
+}

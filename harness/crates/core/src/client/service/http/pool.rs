@@ -1,0 +1,149 @@
+//! The connections of one producer. It opens one only when all are busy, and keeps each for the next request.
+//!
+//! hyper-util's pool has no bound, and puts all requests of HTTP/2 on one connection, where they wait for its streams.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::client::conn::http1;
+use hyper::header::{HOST, HeaderValue};
+use hyper::{Request, Uri};
+use parking_lot::Mutex;
+
+use super::connect::{Connection, Connector, Multiplexed, STREAMS_MAX};
+use super::reply::Reply;
+use crate::description::service::IdPlace;
+
+pub(super) struct Pool {
+    connector: Arc<Connector>,
+    host: HeaderValue,
+    connections_max: usize,
+    is_http2: bool,
+    /// The last one is used first, so that few are busy and the server closes the others.
+    idle: Mutex<Vec<http1::SendRequest<Full<Bytes>>>>,
+    multiplexed: Mutex<Vec<Arc<Multiplexed>>>,
+    /// Held while a connection of HTTP/2 is opened, since it serves the requests that come meanwhile too.
+    opening: tokio::sync::Mutex<()>,
+}
+
+impl Pool {
+    /// Opens the first connection, which shows the protocol.
+    pub(super) async fn open(connector: Arc<Connector>, connections_max: usize) -> io::Result<Self> {
+        let first = connector.connect().await?;
+        let pool = Self {
+            host: connector.origin.authority.as_str().parse().map_err(io::Error::other)?,
+            connector,
+            connections_max,
+            is_http2: matches!(first, Connection::Http2(_)),
+            idle: Mutex::default(),
+            multiplexed: Mutex::default(),
+            opening: tokio::sync::Mutex::default(),
+        };
+        match first {
+            Connection::Http1(sender) => pool.idle.lock().push(sender),
+            Connection::Http2(shared) => pool.multiplexed.lock().push(shared),
+        }
+        Ok(pool)
+    }
+
+    pub(super) fn protocol(&self) -> &'static str {
+        if self.is_http2 { "HTTP/2" } else { "HTTP/1.1" }
+    }
+
+    /// How many requests it can carry at once. The caller must not start more.
+    pub(super) fn capacity(&self) -> usize {
+        if self.is_http2 { self.connections_max * STREAMS_MAX } else { self.connections_max }
+    }
+
+    /// Sends a request once, and reads its response.
+    pub(super) async fn exchange(
+        &self,
+        mut request: Request<Full<Bytes>>,
+        id_from: Option<&IdPlace>,
+    ) -> Reply {
+        loop {
+            let (mut connection, is_new) = match self.take().await {
+                Ok(taken) => taken,
+                Err(error) => return Reply::NoConnection(error),
+            };
+            let response = match &mut connection {
+                Connection::Http1(sender) => {
+                    if let Err(error) = sender.ready().await {
+                        if is_new {
+                            return Reply::broken(&error);
+                        }
+                        continue;
+                    }
+                    request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
+                    sender.try_send_request(request).await
+                }
+                Connection::Http2(shared) => {
+                    self.name_server_in_uri(&mut request);
+                    shared.sender.clone().try_send_request(request).await
+                }
+            };
+            match response {
+                Ok(response) => {
+                    let reply = Reply::read(response, id_from).await;
+                    if let Connection::Http1(sender) = connection {
+                        self.idle.lock().push(sender);
+                    }
+                    return reply;
+                }
+                Err(mut error) => match error.take_message() {
+                    // The server had closed an idle connection. No byte of the request has left, so this is no retry.
+                    Some(unsent) if !is_new => request = unsent,
+                    _ => return Reply::broken(&error.into_error()),
+                },
+            }
+        }
+    }
+
+    /// Returns a connection with room for a request, and whether it is new.
+    async fn take(&self) -> io::Result<(Connection, bool)> {
+        if !self.is_http2 {
+            let idle = self.idle.lock().pop();
+            return match idle {
+                Some(sender) => Ok((Connection::Http1(sender), false)),
+                None => Ok((self.connector.connect().await?, true)),
+            };
+        }
+        if let Some(shared) = self.shared_with_room() {
+            return Ok((Connection::Http2(shared), false));
+        }
+        let _opening = self.opening.lock().await;
+        if let Some(shared) = self.shared_with_room() {
+            return Ok((Connection::Http2(shared), false));
+        }
+        let connection = self.connector.connect().await?;
+        if let Connection::Http2(shared) = &connection {
+            self.multiplexed.lock().push(Arc::clone(shared));
+        }
+        Ok((connection, true))
+    }
+
+    /// Returns `None` if a further connection of HTTP/2 is needed and allowed.
+    fn shared_with_room(&self) -> Option<Arc<Multiplexed>> {
+        let mut all = self.multiplexed.lock();
+        all.retain(|shared| !shared.sender.is_closed());
+        let requests = |shared: &&Arc<Multiplexed>| Arc::strong_count(shared) - 1;
+        match all.iter().find(|shared| requests(shared) < shared.streams.load(Relaxed)) {
+            // The server allows fewer streams than is usual, so the request waits for one.
+            None if all.len() >= self.connections_max => all.iter().min_by_key(requests).cloned(),
+            found => found.cloned(),
+        }
+    }
+
+    /// HTTP/2 has no `Host` header.
+    fn name_server_in_uri(&self, request: &mut Request<Full<Bytes>>) {
+        let origin = &self.connector.origin;
+        let own_host = request.headers_mut().remove(HOST).and_then(|host| host.as_bytes().try_into().ok());
+        let mut parts = std::mem::take(request.uri_mut()).into_parts();
+        parts.scheme = Some(origin.scheme.clone());
+        parts.authority = own_host.or(parts.authority).or_else(|| Some(origin.authority.clone()));
+        *request.uri_mut() = Uri::from_parts(parts).expect("it has a scheme, an authority and a path");
+    }
+}

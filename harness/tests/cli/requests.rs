@@ -1,0 +1,221 @@
+//! `queuebench load --url` against a server whose every response the test knows. It needs no broker.
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+use std::process::Output;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Request};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Version};
+use axum::response::{IntoResponse as _, Response};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+
+use crate::{Folder, assert_exit, assert_fails, command, page, record, text, with_profile, words};
+
+/// So few streams on a connection of HTTP/2 that a slow server needs several.
+const STREAMS: u32 = 8;
+
+/// A server, and the folder of the runs against it.
+pub(super) struct Shop {
+    pub(super) address: SocketAddr,
+    requests: Arc<Mutex<Vec<(Parts, String)>>>,
+    dir: Folder,
+    _runtime: Runtime,
+}
+
+impl Shop {
+    /// `answer` gets the number of a request, from 1, and its body.
+    pub(super) fn start<F: Future<Output = Response> + Send + 'static>(
+        tls: Option<TlsAcceptor>,
+        answer: impl Fn(usize, String) -> F + Clone + Send + Sync + 'static,
+    ) -> Self {
+        let requests = Arc::<Mutex<Vec<_>>>::default();
+        let log = Arc::clone(&requests);
+        let router = Router::new().fallback(async move |request: Request| {
+            let (head, body) = request.into_parts();
+            let body = text(&axum::body::to_bytes(body, usize::MAX).await.expect("a body"));
+            let number = {
+                let mut log = log.lock().expect("no panic");
+                log.push((head, body.clone()));
+                log.len()
+            };
+            answer(number, body).await
+        });
+        let runtime = Runtime::new().expect("a runtime");
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port");
+        let address = listener.local_addr().expect("an address");
+        runtime.spawn(async move {
+            while let Ok((stream, peer)) = listener.accept().await {
+                let service =
+                    TowerToHyperService::new(router.clone().layer(axum::Extension(ConnectInfo(peer))));
+                let tls = tls.clone();
+                tokio::spawn(async move {
+                    let mut server = auto::Builder::new(TokioExecutor::new());
+                    server.http2().max_concurrent_streams(STREAMS);
+                    let _ = match tls {
+                        Some(tls) => {
+                            server
+                                .serve_connection(TokioIo::new(tls.accept(stream).await.ok()?), service)
+                                .await
+                        }
+                        None => server.serve_connection(TokioIo::new(stream), service).await,
+                    };
+                    Some(())
+                });
+            }
+        });
+        Self { address, requests, dir: with_profile(r#"{"id":{{id}},"shop":"a b"}"#), _runtime: runtime }
+    }
+
+    fn accepting(after: Duration) -> Self {
+        Self::start(None, move |_, _| async move {
+            tokio::time::sleep(after).await;
+            StatusCode::ACCEPTED.into_response()
+        })
+    }
+
+    fn load_url(&self, url: &str, flags: &str, variables: &[(&str, &str)]) -> Output {
+        let line = format!("load --url {url} --message quick.toml --rate 50/s {flags}");
+        command(self.dir.path(), &words(&line)).envs(variables.iter().copied()).output().expect("it starts")
+    }
+
+    fn load(&self, flags: &str) -> Output {
+        self.load_url(&format!("http://{}/orders", self.address), flags, &[])
+    }
+
+    fn trial(&self) -> Value {
+        record(self.dir.path())["subjects"][0]["trials"][0].take()
+    }
+
+    fn connections(&self) -> usize {
+        let requests = self.requests.lock().expect("no panic");
+        let peers = requests.iter().filter_map(|(head, _)| head.extensions.get::<ConnectInfo<SocketAddr>>());
+        HashSet::<_>::from_iter(peers.map(|peer| peer.0)).len()
+    }
+}
+
+#[test]
+fn each_status_has_its_outcome_and_no_request_goes_out_twice() {
+    let shop = Shop::start(None, async |number, _| match number % 10 {
+        2 => StatusCode::CONFLICT.into_response(),
+        3 => (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", "1")]).into_response(),
+        4 => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        5 => (StatusCode::TEMPORARY_REDIRECT, [("location", "/elsewhere")]).into_response(),
+        6 => std::future::pending().await,
+        _ => StatusCode::ACCEPTED.into_response(),
+    });
+    assert_exit(&shop.load("--duration 1s --timeout 2s --slo p95<1s"), 3);
+    let trial = shop.trial();
+    assert_eq!(
+        ["acknowledged", "rejected", "unknown"].map(|key| trial["delivery"][key].clone()),
+        [25, 10, 15]
+    );
+    assert_eq!(
+        trial["phases"][0]["extra"]["service"]["http"]["statuses"],
+        json!({ "202": 25, "307": 5, "409": 5, "503": 10 })
+    );
+    assert_eq!(shop.requests.lock().unwrap().len(), 50);
+    assert!(page(shop.dir.path()).contains("5 with status 409, 10 with status 503, 5 timed out"));
+}
+
+#[test]
+fn a_request_has_what_the_flags_say_and_no_file_has_its_token() {
+    let shop = Shop::accepting(Duration::ZERO);
+    let url = format!("http://{}/shops/{{{{body.shop}}}}/orders?id={{{{id}}}}", shop.address);
+    let flags = "--duration 1s --method put --header trace=t-{{id}} --gate *.delivery.lost==0";
+    let run = shop.load_url(&url, flags, &[("QUEUEBENCH_HTTP_TOKEN", "s3cret-t0ken\n")]);
+    // Responses do not show whether a request was lost.
+    assert_exit(&run, 3);
+    assert!(
+        words(&text(&run.stdout)).join(" ").contains("measures only the responses"),
+        "{}",
+        text(&run.stdout)
+    );
+    let (head, body) = shop.requests.lock().unwrap()[0].clone();
+    let id = serde_json::from_str::<Value>(&body).unwrap()["id"].take();
+    assert_eq!(format!("{} {}", head.method, head.uri), format!("PUT /shops/a%20b/orders?id={id}"));
+    let headers = ["trace", "content-type", "authorization"].map(|name| head.headers[name].clone());
+    assert_eq!(headers, [&format!("t-{id}"), "application/json", "Bearer s3cret-t0ken"]);
+    assert!(shop.connections() < 25, "{} connections", shop.connections());
+
+    let mut search = std::process::Command::new("grep");
+    let found = search.args(["-rl", "s3cret-t0ken"]).arg(shop.dir.path()).output().unwrap();
+    assert_eq!(text(&found.stdout), "");
+    let repeated = ["run", "reports/runs/latest/profile.toml", "--dry-run"];
+    let shown = text(&command(shop.dir.path(), &repeated).output().unwrap().stdout);
+    assert!(shown.contains(&format!("would go to PUT {url}.")), "{shown}");
+}
+
+#[test]
+fn a_slow_response_holds_no_request_back_and_a_bound_that_was_reached_is_ours() {
+    for flags in ["", "--http2"] {
+        let shop = Shop::accepting(Duration::from_secs(2));
+        assert_exit(&shop.load(&format!("--duration 1s {flags}")), 0);
+        let phase = shop.trial()["phases"][0].take();
+        assert!(phase["response_us"]["p95"].as_f64() < Some(3e6), "{flags}: {phase}");
+        assert_ne!(phase["extra"]["bottleneck"]["kind"], "bound");
+    }
+    let shop = Shop::accepting(Duration::from_millis(100));
+    let run = shop.load("--duration 1s --connections 2");
+    assert_eq!(shop.connections(), 2);
+    assert_eq!(shop.trial()["phases"][0]["extra"]["bottleneck"]["setting"], "connections");
+    assert!(words(&text(&run.stdout)).join(" ").contains("`connections`"), "{}", text(&run.stdout));
+}
+
+#[test]
+fn a_server_with_tls_is_checked_and_speaks_http2() {
+    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).unwrap();
+    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
+    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.der().clone()], key)
+        .unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let shop = Shop::start(Some(Arc::new(config).into()), async |_, _| StatusCode::OK.into_response());
+    let url = format!("https://{}/", shop.address);
+    assert_fails(&shop.load_url(&url, "--duration 1s", &[]), 2, "SSL_CERT_FILE");
+
+    std::fs::write(shop.dir.path().join("ca.pem"), certified.cert.pem()).unwrap();
+    assert_exit(&shop.load_url(&url, "--duration 1s", &[("SSL_CERT_FILE", "ca.pem")]), 0);
+    let requests = shop.requests.lock().unwrap();
+    assert_eq!((requests.len(), requests[0].0.version), (50, Version::HTTP_2));
+}
+
+#[test]
+fn a_wrong_url_or_a_refused_log_in_ends_the_load_at_once() {
+    for (status, wanted) in
+        [(StatusCode::UNAUTHORIZED, "QUEUEBENCH_HTTP_TOKEN"), (StatusCode::NOT_FOUND, "404 Not Found")]
+    {
+        let shop = Shop::start(None, move |_, _| async move { status.into_response() });
+        let run = shop.load("--duration 1m");
+        assert_fails(&run, 1, wanted);
+        assert!(shop.requests.lock().unwrap().len() < 500);
+    }
+    let shop = Shop::accepting(Duration::ZERO);
+    assert_fails(&shop.load_url("http://127.0.0.1:1/", "", &[]), 2, "cannot connect to http://127.0.0.1:1");
+    for (flags, wanted) in [
+        ("--results bills --match body.id", "--at must name the broker"),
+        ("--at nats=127.0.0.1:1 --group billing", "--to must name the subject"),
+        ("--key a", "which have no key"),
+        ("--header content-length=3", "frames each body itself"),
+        ("--auth-header x-api-key", "--auth-header needs a token"),
+    ] {
+        assert_fails(&shop.load(flags), 2, wanted);
+    }
+    assert!(shop.requests.lock().unwrap().is_empty());
+}
