@@ -165,7 +165,7 @@ fn a_slow_response_holds_no_request_back_and_a_bound_that_was_reached_is_ours() 
         assert_exit(&shop.load(&format!("--duration 1s {flags}")), 0);
         let phase = shop.trial()["phases"][0].take();
         assert!(phase["response_us"]["p95"].as_f64() < Some(3e6), "{flags}: {phase}");
-        assert_ne!(phase["extra"]["bottleneck"]["kind"], "bound");
+        assert_ne!(phase["extra"]["bottleneck"]["setting"], "connections");
     }
     let shop = Shop::accepting(Duration::from_millis(100));
     let run = shop.load("--duration 1s --connections 2");

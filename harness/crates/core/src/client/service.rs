@@ -133,7 +133,8 @@ impl Service {
             Some(broker) if config.url.is_none() => Some(service::attach(broker, &to).await?),
             _ => None,
         };
-        let (mut observers, mut warnings) = (Observers::default(), Vec::new());
+        let mut observers = Observers::default();
+        let mut warnings = Vec::new();
         if let Some(broker) = broker {
             // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
             if !config.allow_harm {

@@ -14,7 +14,7 @@ use super::settings::configure_from;
 use super::{
     Backend, ClientSettings, Configured, Deployment, Endpoints, Kind, SettingsError, SubjectRequest,
 };
-use crate::profile::{Consumers, MessageOutline, Model, Profile, Values, first_id, placeholder_in};
+use crate::profile::{Consumers, MessageOutline, Model, Profile, placeholder_in};
 use crate::units::Span;
 
 mod place;
@@ -54,9 +54,6 @@ const NOT_FOR_GUESTS: [&str; 11] = [
 const NONE: &str = "none";
 /// Each stage has connections of its own, and adds a request to each poll.
 const STAGES_MAX: usize = 16;
-
-/// At 1,000 requests a second, so many connections carry responses that take 2 s.
-const CONNECTIONS: usize = 2_000;
 
 /// A key of a service that cannot be as it is, with the rest of a sentence that says why.
 type KeyProblem = (&'static str, String);
@@ -164,19 +161,17 @@ impl ServiceConfig {
     /// What its broker calls things, and what its messages can have.
     pub fn terms(&self) -> Terms {
         let Some(server) = &self.server else { return Terms::for_destination("URL") };
-        let terms = service::terms(server).expect("validated: the server is a broker of services");
-        // The header of a request is not that of a message.
-        Terms { id_header: terms.id_header.filter(|_| self.url.is_none()), ..terms }
+        let mut terms = service::terms(server).expect("validated: the server is a broker of services");
+        if self.url.is_some() {
+            // The header of a request is not that of a message.
+            terms.id_header = None;
+        }
+        terms
     }
 
     /// Whether nothing but a response shows what the service does.
     pub fn sees_only_responses(&self) -> bool {
         self.server.is_none()
-    }
-
-    /// The most connections to its `url`, of all shards together.
-    pub(crate) fn connections(&self) -> usize {
-        self.connections.map_or(CONNECTIONS, |count| count.get().into())
     }
 
     /// Where the messages go, like ``the topic `orders` of kafka``.
@@ -253,7 +248,10 @@ impl ServiceConfig {
 
     /// Whether the messages that the run sends would arrive where it reads the results.
     fn reads_own_messages(&self, messages: Option<&MessageOutline>) -> bool {
-        let Some(results) = self.results.as_ref().filter(|_| self.url.is_none()) else { return false };
+        if self.url.is_some() {
+            return false;
+        }
+        let Some(results) = &self.results else { return false };
         let Some(pattern) = &self.results_key else { return service::matches(results, &self.to) };
         let key = messages.map(|messages| messages.example().key).unwrap_or_default();
         *results == self.to && service::matches(pattern, &String::from_utf8_lossy(&key))
@@ -290,59 +288,6 @@ impl ServiceConfig {
             );
         }
         Ok(())
-    }
-
-    /// Checks the keys of HTTP, and that the first message makes a valid request.
-    fn check_requests(&self, profile: &Profile, messages: Option<&MessageOutline>) -> Result<(), KeyProblem> {
-        let Some(requests) = self.requests()? else {
-            let given = [
-                ("method", self.method.is_some()),
-                ("id_from", self.id_from.is_some()),
-                ("http2", self.http2),
-                ("connections", self.connections.is_some()),
-                ("auth_header", self.auth_header.is_some()),
-            ];
-            let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
-            return refuse(key, "is for requests, so it needs a `url`");
-        };
-        if sends_keys(profile) {
-            return refuse(
-                "url",
-                "gets requests, which have no key, but --key or a dump gives one; send it as a header",
-            );
-        }
-        if self.id_from == Some(IdPlace::Key) {
-            return refuse(
-                "id_from",
-                "must be `body.FIELD`, `body` or `header.NAME`, since a response has no key",
-            );
-        }
-        if self.id_from.is_some() && self.results.is_none() {
-            return refuse("id_from", "says which id a result has, so it needs results to read");
-        }
-        if self.group.is_some() && profile.shards > 1 {
-            return refuse(
-                "group",
-                "cannot be watched by several shards, since a response does not tell where its message is; raise `producers`",
-            );
-        }
-        if self.id_from.is_some() && profile.shards > 1 {
-            return refuse(
-                "id_from",
-                "needs one shard, since each knows only its own responses; raise `producers`",
-            );
-        }
-        let producers = usize::from(profile.workload.all_producers()) * usize::from(profile.shards);
-        if self.connections() < producers {
-            return refuse(
-                "connections",
-                format!("must be at least {producers}, which is one for each producer"),
-            );
-        }
-        match messages {
-            Some(messages) => requests.request(messages.example(), &mut Values::new(first_id(0))).map(drop),
-            None => Ok(()),
-        }
     }
 
     /// Refuses a placeholder in a name, where nothing would fill it.
@@ -503,16 +448,6 @@ impl ServiceConfig {
             return refuse("results_key", "is only for results from an exchange");
         }
         Ok(())
-    }
-}
-
-impl ServiceConfig {
-    /// Adds what is not in the user's table: the broker's own name, and the token of the environment.
-    fn completed(self, server: Option<&str>) -> Self {
-        let token = std::env::var(TOKEN_VARIABLE).ok().filter(|_| self.url.is_some());
-        // A token that was read from a file ends in a line break.
-        let token = token.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()).map(Token);
-        Self { server: server.map(str::to_owned), token, ..self }
     }
 }
 

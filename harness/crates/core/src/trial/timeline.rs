@@ -55,7 +55,9 @@ pub(super) fn build_for_phases(
         timelines.push(timeline);
     }
     if timelines.iter().flatten().all(lies_in_stall) {
-        timelines.iter_mut().flatten().for_each(count_all_waits_as_backlog);
+        for timeline in timelines.iter_mut().flatten() {
+            count_all_waits_as_backlog(timeline);
+        }
     }
     timelines
 }

@@ -77,14 +77,16 @@ impl Endpoint {
         let outcome = reply.outcome();
         let is_accepted = outcome == Outcome::Acknowledged;
         let lacks_id = is_accepted && self.id_from.is_some() && reply.id().is_none();
-        if let (Some(given), Some(id), true) = (&self.under_way.given_ids, reply.id(), is_accepted)
+        if is_accepted
+            && let Some(given) = &self.under_way.given_ids
+            && let Some(id) = reply.id()
             && !given.add(id, self.under_way.ids.number(sent))
         {
             self.fail(
                 "two responses have the same id, so their results cannot be told apart; check `id_from`",
             );
         }
-        if let Some(accepted) = self.accepted.as_ref().filter(|_| is_accepted) {
+        if is_accepted && let Some(accepted) = &self.accepted {
             accepted.lock().push((sent, now));
         }
         self.under_way.settle(sent, outcome, None);
@@ -121,7 +123,6 @@ pub(super) struct Client {
     pool: Pool,
     /// A permit for each request that the pool can carry at once.
     room: Arc<Semaphore>,
-    capacity: usize,
     of_trial: Arc<dyn Completions>,
 }
 
@@ -137,13 +138,7 @@ impl Client {
             })?;
         let capacity = pool.capacity();
         endpoint.tally.lock().note_pool(pool.protocol(), capacity);
-        Ok(Self {
-            endpoint: Arc::clone(endpoint),
-            pool,
-            room: Arc::new(Semaphore::new(capacity)),
-            capacity,
-            of_trial,
-        })
+        Ok(Self { endpoint: Arc::clone(endpoint), pool, room: Arc::new(Semaphore::new(capacity)), of_trial })
     }
 
     /// Starts the request for a message that was filled from `values`. It waits only if all connections are busy.
@@ -184,7 +179,7 @@ impl Client {
 
     /// Waits up to `deadline` for all responses, and returns how many have not come.
     pub(super) async fn flush(&self, deadline: Duration) -> usize {
-        let open = || self.capacity - self.room.available_permits();
+        let open = || self.pool.capacity() - self.room.available_permits();
         let waiting = async {
             while open() > 0 {
                 tokio::time::sleep(FLUSH_PAUSE).await;

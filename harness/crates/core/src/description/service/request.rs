@@ -11,12 +11,16 @@ use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{Method, Request, Uri};
 use queuebench_queue::message::Message;
 
-use super::{KeyProblem, ServiceConfig};
-use crate::profile::{PathTemplate, Values, is_credential, placeholder_in};
+use super::{IdPlace, KeyProblem, ServiceConfig, refuse, sends_keys};
+use crate::profile::{
+    MessageOutline, PathTemplate, Profile, Values, first_id, is_credential, placeholder_in,
+};
 
 /// The variable with the token of each request.
 pub(crate) const TOKEN_VARIABLE: &str = "QUEUEBENCH_HTTP_TOKEN";
 const URL_BYTES_MAX: usize = 8_000;
+/// At 1,000 requests a second, so many connections carry responses that take 2 s.
+const CONNECTIONS: usize = 2_000;
 
 /// A credential, which no log may show.
 #[derive(Clone)]
@@ -79,6 +83,80 @@ impl ServiceConfig {
 
     pub fn method(&self) -> String {
         self.method.as_deref().unwrap_or("POST").to_uppercase()
+    }
+
+    /// The most connections to its `url`, of all shards together.
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.map_or(CONNECTIONS, |count| count.get().into())
+    }
+
+    /// Checks the keys of HTTP, and that the first message makes a valid request.
+    pub(super) fn check_requests(
+        &self,
+        profile: &Profile,
+        messages: Option<&MessageOutline>,
+    ) -> Result<(), KeyProblem> {
+        let Some(requests) = self.requests()? else {
+            let given = [
+                ("method", self.method.is_some()),
+                ("id_from", self.id_from.is_some()),
+                ("http2", self.http2),
+                ("connections", self.connections.is_some()),
+                ("auth_header", self.auth_header.is_some()),
+            ];
+            let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+            return refuse(key, "is for requests, so it needs a `url`");
+        };
+        if sends_keys(profile) {
+            return refuse(
+                "url",
+                "gets requests, which have no key, but --key or a dump gives one; send it as a header",
+            );
+        }
+        if self.id_from == Some(IdPlace::Key) {
+            return refuse(
+                "id_from",
+                "must be `body.FIELD`, `body` or `header.NAME`, since a response has no key",
+            );
+        }
+        if self.id_from.is_some() && self.results.is_none() {
+            return refuse("id_from", "says which id a result has, so it needs results to read");
+        }
+        if self.group.is_some() && profile.shards > 1 {
+            return refuse(
+                "group",
+                "cannot be watched by several shards, since a response does not tell where its message is; raise `producers`",
+            );
+        }
+        if self.id_from.is_some() && profile.shards > 1 {
+            return refuse(
+                "id_from",
+                "needs one shard, since each knows only its own responses; raise `producers`",
+            );
+        }
+        let producers = usize::from(profile.workload.all_producers()) * usize::from(profile.shards);
+        if self.connections() < producers {
+            return refuse(
+                "connections",
+                format!("must be at least {producers}, which is one for each producer"),
+            );
+        }
+        match messages {
+            Some(messages) => requests.request(messages.example(), &mut Values::new(first_id(0))).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds what is not in the user's table: the broker's own name, and the token of the environment.
+    pub(super) fn completed(mut self, server: Option<&str>) -> Self {
+        self.server = server.map(str::to_owned);
+        let variable = std::env::var(TOKEN_VARIABLE).unwrap_or_default();
+        // A token that was read from a file ends in a line break.
+        let token = variable.trim();
+        if self.url.is_some() && !token.is_empty() {
+            self.token = Some(Token(token.to_owned()));
+        }
+        self
     }
 
     fn credential(&self) -> Result<Option<(HeaderName, HeaderValue)>, KeyProblem> {

@@ -194,9 +194,11 @@ impl<'a> Watcher<'a> {
         self.movement.figures.further_deliveries = if is_unclear { surplus } else { None };
         // A broker also moves a group past the messages that it removes. Fewer deliveries than passed messages show
         // that.
-        // A request that the service has dropped is not delivered either.
-        let queued =
-            self.passed_count.min(state.added.filter(|_| self.config.url.is_some()).unwrap_or(u64::MAX));
+        let queued = match state.added {
+            // A request that the service has dropped is not delivered either.
+            Some(added) if self.config.url.is_some() => self.passed_count.min(added),
+            _ => self.passed_count,
+        };
         let has_skipped = state.deliveries.is_some_and(|count| count < queued);
         let removed = if has_skipped { Some(Gap::removed()) } else { None };
         if self.under_way.ids.shard.of > 1 {

@@ -194,7 +194,9 @@ impl<'a> Reader<'a> {
         if !unknown.is_empty() {
             let is_of_others = Cell::new(self.found.is_empty());
             let early = Rc::new(EarlyResult { message: result.clone(), at, is_of_others });
-            unknown.iter().for_each(|one| self.early.keep(one.number, one.fit, &early));
+            for one in unknown {
+                self.early.keep(one.number, one.fit, &early);
+            }
         }
     }
 

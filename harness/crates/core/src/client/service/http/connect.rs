@@ -10,12 +10,11 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use queuebench_queue::redis::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::description::service::Origin;
 
@@ -49,7 +48,7 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(origin: &Origin, knows_http2: bool) -> io::Result<Self> {
-        let tls = if origin.is_encrypted() { Some(tls(knows_http2)?) } else { None };
+        let tls = if origin.is_encrypted() { Some(Tls::default().connector()?) } else { None };
         Ok(Self { origin: origin.clone(), tls, knows_http2 })
     }
 
@@ -86,28 +85,14 @@ impl Connector {
         plain.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok((Box::new(plain), self.knows_http2)) };
         let name = ServerName::try_from(self.origin.host().to_owned()).map_err(io::Error::other)?;
-        let encrypted = tls.connect(name, plain).await.map_err(|error| {
+        let mut protocols = vec![b"h2".to_vec()];
+        if !self.knows_http2 {
+            protocols.push(b"http/1.1".to_vec());
+        }
+        let encrypted = tls.with_alpn(protocols).connect(name, plain).await.map_err(|error| {
             io::Error::other(format!("TLS failed ({error}). SSL_CERT_FILE names an authority of your own"))
         })?;
         let is_http2 = self.knows_http2 || encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
         Ok((Box::new(encrypted), is_http2))
     }
-}
-
-/// Trusts the authorities of the system.
-fn tls(knows_http2: bool) -> io::Result<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
-    let provider = Arc::new(ring::default_provider());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols.push(b"h2".to_vec());
-    if !knows_http2 {
-        config.alpn_protocols.push(b"http/1.1".to_vec());
-    }
-    Ok(Arc::new(config).into())
 }

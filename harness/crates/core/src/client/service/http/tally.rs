@@ -62,7 +62,9 @@ impl Tally {
             }
             Reply::NoConnection(_) | Reply::Broken(_) => self.figures.disconnected += 1,
         }
-        if let (Reply::Response { status, .. }, Outcome::Rejected(reason)) = (reply, reply.outcome()) {
+        if let Reply::Response { status, .. } = reply
+            && let Outcome::Rejected(reason) = reply.outcome()
+        {
             self.errors.note_rejection(reason, status);
         }
         self.figures.without_id += u64::from(lacks_id);
@@ -92,10 +94,7 @@ impl Tally {
             Reply::TimedOut | Reply::NoConnection(_) => return None,
         };
         let advice = match status.as_u16() {
-            _ if reply.outcome() == Outcome::Acknowledged => {
-                let place = self.id_from.as_ref().filter(|_| lacks_id)?;
-                format!("it has no id in `{place}`; {CHECK_ID}")
-            }
+            _ if lacks_id => format!("it has no id in `{}`; {CHECK_ID}", self.id_from.as_ref()?),
             401 | 403 | 407 => format!("check the token in {TOKEN_VARIABLE}"),
             300..400 => "queuebench follows no redirect, so give the `url` that it leads to".to_owned(),
             404 | 410 => "check the path of `url`".to_owned(),
@@ -108,7 +107,11 @@ impl Tally {
 
     /// Without its id, the result of a request cannot be found.
     pub(crate) fn gap(&self) -> Option<Gap> {
-        let (count @ 1.., Some(place)) = (self.figures.without_id, &self.id_from) else { return None };
+        let place = self.id_from.as_ref()?;
+        let count = self.figures.without_id;
+        if count == 0 {
+            return None;
+        }
         let cause = format!("{count} of its responses had no id in `{place}`; {CHECK_ID}");
         Some(Gap { cause, explains_missing: true })
     }
