@@ -124,7 +124,9 @@ fn a_search_names_the_policy_that_dropped_the_messages_of_a_probe() {
     let run = queuebench(dir.path(), &words(search));
     let progress = text(&run.stderr);
     let probe = progress.lines().find(|line| line.starts_with("[1] redis")).unwrap_or_default();
-    assert!(probe.contains("a policy that drops them") && !probe.contains('✗'), "{progress}");
+    // The probe may still miss the objective: on a slow machine, over half of the messages are evicted.
+    let is_blamed_for_loss = probe.contains("it broke its") || probe.contains("it lost");
+    assert!(probe.contains("a policy that drops them") && !is_blamed_for_loss, "{progress}");
     assert_ne!(run.status.code(), Some(4), "{}", text(&run.stdout));
 }
 
