@@ -275,12 +275,13 @@ impl Search {
                 }
                 Stage::Search(lower, ProbeKind::Growth)
             }
-            (Some(_), Some(_)) => {
+            (Some(good), Some(_)) => {
                 let [low, high] = self.limit.interval95();
                 if high / low <= 1.0 + precision || self.bisections >= BISECTIONS_MAX {
                     return confirm(self.safe_rate());
                 }
-                Stage::Search(self.quantile(0.5), ProbeKind::Bisection)
+                // A single miss may be a disturbance, so the estimate can lie far above it. Such a load could harm a service.
+                Stage::Search(self.quantile(0.5).min(round_rate(good * growth)), ProbeKind::Bisection)
             }
             (None, None) => unreachable!("a trial was recorded"),
         }
@@ -358,6 +359,15 @@ mod tests {
         assert_eq!(limit, CapacityLimit::Slo);
         let [low, high] = search.interval95().unwrap();
         assert!(low <= 11_000.0 && 11_000.0 <= high && high / low < 1.06, "{low} to {high}");
+    }
+
+    #[test]
+    fn no_rate_is_more_than_one_step_of_growth_above_one_that_held() {
+        let bounds = Bounds { from_per_s: 50.0, to_per_s: 2e6, ..BOUNDS };
+        for capacity in [60.0, 171.0, 199.0, 3_000.0] {
+            let (_, tried) = run(bounds, up_to(capacity));
+            assert!(tried.iter().all(|rate| *rate <= 2.0 * capacity), "{capacity}: {tried:?}");
+        }
     }
 
     /// The server has a known limit, but each trial sees it a little higher or lower, and some are disturbed.
