@@ -132,6 +132,35 @@ fn a_search_scales_all_rates_together_and_ends_where_one_workload_does() {
 }
 
 #[test]
+fn a_workload_at_top_speed_is_the_load_that_another_is_compared_under() {
+    let closed = PLATFORM.replace(", export = '100/s' }", " }\nclosed = { export = 1 }");
+    let dir = with_profile(&closed.replace(", consumer = { work = '20ms' }", ""));
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends null")));
+    assert_exit(&run, 0);
+    assert_eq!(received(&dir, 1), Some(300));
+    let export = &point(&dir, 2)["subjects"][0]["trials"][0];
+    assert!(export["phases"][1]["offered_per_s"].is_null() && received(&dir, 2) > Some(0), "{export}");
+    assert!(in_one_line(&run.stdout).contains("during bulk, the p99 of payments"), "{}", text(&run.stdout));
+    let judged = queuebench(dir.path(), &words(&format!("{RUN} --backends null --slo p99<1s")));
+    assert_fails(&judged, 2, "workload export has none");
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_killed_consumer_costs_only_its_own_workload_a_redelivery() {
+    let profile = PLATFORM.replace("'1s'", "'6s'").replace("/s', export = '100/s'", "/s', export = '20/s'");
+    let fault = "[[fault]]\nkind = 'kill-consumer'\nworkload = 'export'\nat = '600ms'\n";
+    let dir = with_profile(&format!("{profile}{fault}[subjects.nats]\nack_wait_ms = 3000\n"));
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native")));
+    assert_exit(&run, 0);
+    assert_eq!([received(&dir, 1), received(&dir, 2)], [Some(1_300), Some(120)]);
+    let [payments, export] = [1, 2].map(|number| point(&dir, number)["subjects"][0]["trials"][0].take());
+    assert_eq!([&payments, &export].map(|trial| trial["faults"].as_array().map_or(0, Vec::len)), [0, 1]);
+    assert!(export["phases"][1]["end_to_end_us"]["max"].as_f64() > Some(2.9e6), "{export}");
+    assert!(in_one_line(&run.stdout).contains("For export: When a consumer"), "{}", text(&run.stdout));
+}
+
+#[test]
 #[ignore = "needs NATS"]
 fn one_fault_hits_all_workloads_of_several_shards() {
     let profile = PLATFORM.replace("'1s'", "'3s'").replace(", consumer = { work = '20ms' }", "");

@@ -140,12 +140,12 @@ impl Sweep {
         all
     }
 
-    /// The messages a second that all workloads but that of `point` plan in a phase.
+    /// The messages a second that all workloads but that of `point` plan in a phase, or reach at top speed.
     fn offered_by_others(&self, point: &Point, phase: &str) -> f64 {
         let others = self.points.iter().filter(|other| other.index != point.index);
         let offered = |other: &Point| {
             let phases = other.run.subjects.iter().flat_map(|subject| measured_as(subject.measured(), phase));
-            bounds(phases.filter_map(|(_, phase)| phase.offered_per_s)).1.max(0.0)
+            bounds(phases.map(|(_, phase)| phase.offered_per_s.unwrap_or(phase.achieved_per_s))).1.max(0.0)
         };
         others.map(offered).sum()
     }

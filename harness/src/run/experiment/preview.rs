@@ -123,9 +123,13 @@ fn describe_phase(phase: &Phase) -> String {
     let rate = match (&phase.rate, phase.model, phase.in_flight) {
         (Some(shape), Model::Open, _) => describe_rate(shape),
         (None, Model::Open, _) => {
-            let each =
+            let open =
                 phase.rates.iter().map(|(workload, shape)| format!("{} of {workload}", describe_rate(shape)));
-            Vec::from_iter(each).join(" and ")
+            let closed = phase
+                .closed
+                .iter()
+                .map(|(workload, count)| format!("top speed with {count} of {workload} in flight"));
+            Vec::from_iter(open.chain(closed)).join(" and ")
         }
         (_, _, Some(count)) => format!("top speed with {count} in flight"),
         (_, _, None) => "top speed".to_owned(),

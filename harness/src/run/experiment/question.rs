@@ -269,10 +269,14 @@ pub(super) fn objective(conditions: &[Slo], profile: &Profile) -> Result<Option<
     let Some((phase, rate_per_s)) =
         heaviest_steady_phase(profile).or_else(|| phase_with_highest_peak(profile))
     else {
+        let load = match profile.workload_name() {
+            Some(name) => format!("workload {name}"),
+            None => format!("profile {}", profile.name),
+        };
         return Err(Usage::naming(|names| {
             format!(
-                "{} needs a measured open phase with a planned rate, and profile {} has none; see {}",
-                names.slo, profile.name, names.gate
+                "{} needs a measured open phase with a planned rate, and {load} has none; see {}",
+                names.slo, names.gate
             )
         }));
     };

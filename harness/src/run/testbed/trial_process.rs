@@ -313,15 +313,14 @@ impl<'a> Load<'a> {
             stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
         }
         let seed = mix(testbed.seed, pass.index.into());
-        let mut faults = pass.profile.faults.clone();
         let timeline =
-            Timeline::new(&faults, sets, companions.nodes.as_ref(), &companions.queue, seed).stopped_by(stop);
-        // For a fault that restarts a server, the shards set up a control queue that shows lost data, and may extend
-        // the load. Neither is needed if the fault cannot hit this subject.
-        faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
+            Timeline::new(&pass.profile.faults, sets, companions.nodes.as_ref(), &companions.queue, seed)
+                .stopped_by(stop);
         let mut extension = None;
         for Workload { spec, .. } in workloads.iter_mut() {
-            spec.profile.faults.clone_from(&faults);
+            // For a fault that restarts a server, the shards set up a control queue that shows lost data, and may extend
+            // the load. Neither is needed if the fault cannot hit this subject.
+            spec.profile.faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
             extension = LoadExtension::add_to(&mut spec.profile);
         }
         // An extended load goes on undisturbed for the time `calm` after an upgrade and after the last fault.
@@ -330,9 +329,10 @@ impl<'a> Load<'a> {
         timeline.add_own_faults(&pass.profile.faults, &testbed.user_code.faults);
         // A fault that kills a client hits an extra process, the victim, since the trial's own clients must survive.
         if Victim::is_possible(request.backend) {
-            let spec = &workloads[0].spec;
-            let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
-            timeline.add_client_kills(&pass.profile.faults, &victim);
+            for Workload { spec, .. } in &*workloads {
+                let victim = Victim::new(spec.config.clone(), spec.trial_id, &spec.profile);
+                timeline.add_client_kills(&spec.profile, &victim);
+            }
         }
         Ok((timeline, extension))
     }

@@ -121,7 +121,7 @@ pub(crate) async fn run_shards(
             (merged.result, merged.histograms)
         }
     };
-    trial_context.timeline.add_to_record(&mut result.trial);
+    trial_context.timeline.add_to_record(&mut result.trial, spec.profile.workload_name());
     let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings, beside: Vec::new() };
     if let Some(extension) = trial_context.extension {
         extension.add_to_record(&mut finished);

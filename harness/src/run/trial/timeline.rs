@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use queuebench_harness::clock::{self, Nanos};
 use queuebench_harness::plan::mix;
 use queuebench_harness::plan_clock::PlanClock;
-use queuebench_harness::profile::{FaultKind, FaultTarget, ScheduledFault};
+use queuebench_harness::profile::{FaultKind, FaultTarget, Profile, ScheduledFault};
 use queuebench_harness::user_code::OwnFault;
 use queuebench_model::{self as model, Durability, Fact, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
@@ -31,7 +31,7 @@ use crate::victim::Victim;
 #[derive(Default)]
 pub(crate) struct Timeline<'a> {
     targets: Vec<Target<'a>>,
-    client_kills: Vec<(ScheduledFault, Victim)>,
+    client_kills: Vec<ClientKill>,
     own_faults: Vec<(ScheduledFault, OwnFault)>,
     /// The nodes of a coordination cluster, whose reaction to a node failure is observed.
     nodes: Option<&'a Nodes>,
@@ -40,7 +40,7 @@ pub(crate) struct Timeline<'a> {
     seed: u64,
     /// How long the load runs undisturbed after an upgrade, before another begins.
     calm: Duration,
-    /// The faults that have begun, as the record has them.
+    /// The faults that have begun, as the record of every workload has them.
     recorded: Mutex<Vec<Fault>>,
     failovers: Mutex<Vec<Failover>>,
     upgrades: Mutex<Vec<Upgrade>>,
@@ -59,6 +59,15 @@ struct Target<'a> {
     faults: Vec<ScheduledFault>,
     /// A fault holds this lock, so that the next fault waits until the servers have recovered.
     progress: tokio::sync::Mutex<Progress>,
+}
+
+/// The kill of one client. Only the record of its own workload has it.
+struct ClientKill {
+    fault: ScheduledFault,
+    victim: Victim,
+    /// `None` in a trial with a single workload.
+    workload: Option<String>,
+    recorded: Mutex<Option<Fault>>,
 }
 
 /// A fault that could not be done or undone.
@@ -142,10 +151,17 @@ impl<'a> Timeline<'a> {
         self.server_faults().any(|(own, _)| own == fault)
     }
 
-    /// Adds those of `faults` that kill a client. `victim` starts the extra client that each of them kills.
-    pub(crate) fn add_client_kills(&mut self, faults: &[ScheduledFault], victim: &Victim) {
-        let kills = faults.iter().filter(|fault| fault.hits_client());
-        self.client_kills.extend(kills.map(|fault| (fault.clone(), victim.clone())));
+    /// Adds the faults that kill a client of the workload with this `profile`. `victim` starts the extra client that each of
+    /// them kills.
+    pub(crate) fn add_client_kills(&mut self, profile: &Profile, victim: &Victim) {
+        for fault in profile.faults.iter().filter(|fault| fault.hits_client()) {
+            self.client_kills.push(ClientKill {
+                fault: fault.clone(),
+                victim: victim.clone(),
+                workload: profile.workload_name().map(str::to_owned),
+                recorded: Mutex::default(),
+            });
+        }
     }
 
     /// Adds the "own" faults among `faults`: those that a load test injects with a function of its own. `functions` has
@@ -192,10 +208,10 @@ impl<'a> Timeline<'a> {
                 .await
                 .map_err(|cause| TimelineError::new(fault, cause))
         });
-        let clients = self.client_kills.iter().map(async |(fault, victim)| {
-            self.kill_client(fault, victim, plan_clock, origin, bar)
+        let clients = self.client_kills.iter().map(async |kill| {
+            self.kill_client(kill, plan_clock, origin, bar)
                 .await
-                .map_err(|cause| TimelineError::new(fault, cause))
+                .map_err(|cause| TimelineError::new(&kill.fault, cause))
         });
         let own = self.own_faults.iter().map(async |(fault, function)| {
             self.inject_own(fault, function, plan_clock, origin, bar)
@@ -228,10 +244,13 @@ impl<'a> Timeline<'a> {
 
     /// Copies the faults, upgrades and node failures into the record of a workload, and computes what the faults cost. Also
     /// notes there if an upgrade failed, or a fault began only after the load.
-    pub(crate) fn add_to_record(&self, trial: &mut Trial) {
-        let too_late = self.first_after_the_load(trial);
+    pub(crate) fn add_to_record(&self, trial: &mut Trial, workload: Option<&str>) {
+        let mut faults = self.recorded.lock().clone();
+        let own_kills = self.client_kills.iter().filter(|kill| kill.workload.as_deref() == workload);
+        faults.extend(own_kills.filter_map(|kill| kill.recorded.lock().clone()));
+        let too_late = self.first_after_the_load(&faults, trial);
         // Append, since the record may already have faults: the shard itself kills the workers of a user's program.
-        trial.faults.extend_from_slice(&self.recorded.lock());
+        trial.faults.extend(faults);
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         // The shard records the upgrades with their latencies, unless its load ended before they were over.
         if trial.upgrades.is_empty() {
@@ -255,13 +274,12 @@ impl<'a> Timeline<'a> {
 
     /// Returns a message about the first fault that began after the load had ended, and so proves nothing. Such a fault
     /// waited for an earlier one, or the machine was too busy. Returns `None` if there is none, or the run was stopped.
-    fn first_after_the_load(&self, trial: &Trial) -> Option<String> {
+    fn first_after_the_load(&self, faults: &[Fault], trial: &Trial) -> Option<String> {
         if self.stop.is_cancelled() {
             return None;
         }
         let load_end_s = trial.phases.last()?.end_s;
-        let recorded = self.recorded.lock();
-        let Fault { kind, victim, start_s, .. } = recorded.iter().find(|fault| fault.start_s > load_end_s)?;
+        let Fault { kind, victim, start_s, .. } = faults.iter().find(|fault| fault.start_s > load_end_s)?;
         Some(format!(
             "the {} of {victim} began only at {start_s:.1} s, after the load had ended; make the load longer",
             kind.name()
@@ -375,12 +393,12 @@ impl<'a> Timeline<'a> {
     /// When the fault is due, starts an extra client in a process of its own, and kills it once it is at work.
     async fn kill_client(
         &self,
-        fault: &ScheduledFault,
-        victim: &Victim,
+        kill: &ClientKill,
         plan_clock: &PlanClock,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
+        let ClientKill { fault, victim, workload, recorded } = kill;
         let Some(kind) = fault.action.basic_kind() else { return Ok(()) };
         let at_work = async {
             plan_clock.until(fault.at.0).await;
@@ -388,10 +406,14 @@ impl<'a> Timeline<'a> {
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));
         let process = self.load_ended.run_until_cancelled(at_work).await.ok_or(too_late)??;
-        let index = self.record_start(kind.recorded(), model::Victim::Client, origin, bar);
+        let start_s = since_s(origin);
         // Dropping the process kills it.
         drop(process);
-        self.recorded.lock()[index].end_s = Some(since_s(origin));
+        let end_s = Some(since_s(origin));
+        *recorded.lock() =
+            Some(Fault { kind: kind.recorded(), victim: model::Victim::Client, start_s, end_s });
+        let whose = workload.as_ref().map(|name| format!(" of {name}")).unwrap_or_default();
+        bar.announce(&format!("{} {}{whose} at {start_s:.1} s", kind.name(), model::Victim::Client));
         Ok(())
     }
 

@@ -75,6 +75,7 @@ fn phase(name: &str, model: Model, duration: Span) -> Phase {
         model,
         rate: None,
         rates: IndexMap::new(),
+        closed: IndexMap::new(),
         arrivals: Arrivals::Constant,
         in_flight: None,
         duration,

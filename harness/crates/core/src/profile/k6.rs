@@ -98,7 +98,7 @@ fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
         profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
     }
     limits::check(options, &scenarios)?;
-    profile.differences = scenarios.iter().filter_map(Scenario::difference).collect();
+    profile.differences.extend(scenarios.iter().filter_map(Scenario::difference));
     profile.gates = thresholds::gates(options, &scenarios)?;
     match validate::first_problem(&profile) {
         Some(problem) if !profile.workloads.is_empty() => Err(options

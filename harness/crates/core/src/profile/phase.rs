@@ -25,6 +25,9 @@ pub struct Phase {
     /// In place of `rate` with `[workloads]`: that of each, like `{ payments = "50/s" }`. One that is left out sends nothing.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub rates: IndexMap<String, RateShape>,
+    /// Beside `rates`: the workloads that send at top speed, each with its messages in flight, like `{ export = 8 }`.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub closed: IndexMap<String, u32>,
     /// `constant` (default), or `poisson` for random gaps.
     #[serde(default, deserialize_with = "any_case::word")]
     pub arrivals: Arrivals,

@@ -174,7 +174,7 @@ fn stored_profiles_keep_their_keys_in_order() {
     );
     assert_eq!(
         names::<Phase>().unwrap().join(" "),
-        "name model rate rates arrivals in_flight duration measured drain_first consumers end_after_drain operation payload keys"
+        "name model rate rates closed arrivals in_flight duration measured drain_first consumers end_after_drain operation payload keys"
     );
 }
 

@@ -349,6 +349,11 @@ fn check_phase_model(phase: &Phase, index: usize, rules: &mut Rules) {
         &["phase", &number, "rates"],
         "is for `[workloads.NAME]`; write `rate`",
     );
+    rules.require(
+        phase.closed.is_empty(),
+        &["phase", &number, "closed"],
+        "is for `[workloads.NAME]`; write model = \"closed\" and `in_flight`",
+    );
     match phase.model {
         Model::Open => rules.require(
             phase.rate.is_some(),
@@ -417,6 +422,11 @@ fn check_fault(profile: &Profile, index: usize, rules: &mut Rules) {
             "does not apply to this kind; a restart takes as long as the server does",
         );
     }
+    rules.require(
+        fault.workload.is_none(),
+        &["fault", &number, "workload"],
+        "is for `[workloads.NAME]`; take it out",
+    );
     if fault.is(FaultKind::Cut) && matches!(fault.target, Some(FaultTarget::Server(_))) {
         rules.refuse(
             &["fault", &number, "target"],

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::validate::{self, Problem, Rules, Step};
-use super::{FaultKind, Keys, Model, Phase, Profile, RateShape, Workload};
+use super::{Arrivals, FaultKind, Keys, Model, Phase, Profile, RateShape, ScheduledFault, Workload};
 use crate::units::Rate;
 
 /// Each workload has its own processes.
@@ -39,13 +39,40 @@ impl Profile {
         own.consumer = own.workload.consumer.take();
         own.workloads.clear();
         own.among = Some(Among { name: name.to_owned(), all: self.workloads.keys().cloned().collect() });
-        for phase in &mut own.phases {
-            let rate = std::mem::take(&mut phase.rates).shift_remove(name);
-            if phase.model == Model::Open {
-                phase.rate = Some(rate.unwrap_or(RateShape::Constant(Rate::NONE)));
-            }
+        for (index, phase) in own.phases.iter_mut().enumerate() {
+            // The load of a workload waits before and after its closed phase, and all must stay in step.
+            let borders_on_closed =
+                index > 0 && self.phases[index - 1..=index].iter().any(|it| !it.closed.is_empty());
+            phase.drain_first |= borders_on_closed;
+            phase.keep_only(name);
+        }
+        own.faults.retain(|fault| self.hits_workload(fault, name));
+        for fault in &mut own.faults {
+            fault.workload = None;
         }
         own
+    }
+
+    /// Whether the workload `name` gets this fault. A client can be killed at work only while its workload sends.
+    fn hits_workload(&self, fault: &ScheduledFault, name: &str) -> bool {
+        if !fault.hits_client() {
+            return true;
+        }
+        let is_meant = fault.workload.as_deref().is_none_or(|named| named == name);
+        let has_client =
+            fault.is(FaultKind::KillProducer) || self.workloads.get(name).is_some_and(|it| it.groups > 0);
+        let index = (0..self.phases.len()).find(|index| fault.at.0 < self.planned_start(index + 1));
+        let sends = index.is_some_and(|index| {
+            let mut phase = self.phases[index].clone();
+            phase.keep_only(name);
+            !phase.only_consumes()
+        });
+        is_meant && has_client && sends
+    }
+
+    /// The name of the one of several workloads that this profile has been split off for.
+    pub fn workload_name(&self) -> Option<&str> {
+        self.among.as_ref().map(|among| among.name.as_str())
     }
 
     /// Returns how many workloads share the system with this one, itself included.
@@ -61,6 +88,20 @@ impl Profile {
     }
 }
 
+impl Phase {
+    /// Makes it the ordinary phase of the workload `name`.
+    fn keep_only(&mut self, name: &str) {
+        let rate = std::mem::take(&mut self.rates).shift_remove(name);
+        if let Some(in_flight) = std::mem::take(&mut self.closed).shift_remove(name) {
+            self.model = Model::Closed;
+            self.in_flight = Some(in_flight);
+            self.arrivals = Arrivals::Constant;
+        } else if self.model == Model::Open {
+            self.rate = Some(rate.unwrap_or(RateShape::Constant(Rate::NONE)));
+        }
+    }
+}
+
 /// Checks a profile that has `[workloads]`: first its own rules, and then the profile of each workload.
 pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     let mut rules = Rules::default();
@@ -71,18 +112,22 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     for (index, phase) in profile.phases.iter().enumerate() {
         check_phase(profile, phase, &index.to_string(), &mut rules);
     }
+    for (index, fault) in profile.faults.iter().enumerate() {
+        check_fault(profile, fault, &index.to_string(), &mut rules);
+    }
     if let Some(problem) = rules.into_problem() {
         return Some(problem);
     }
     for (name, own) in profile.workloads.keys().zip(profile.each_workload()) {
         if let Some(problem) = validate::first_problem(&own) {
-            return Some(in_workload(problem, name));
+            return Some(in_workload(problem, profile, name));
         }
         if !own.phases.iter().any(|phase| phase.measured && !phase.only_consumes()) {
             let path = vec![Step::Key("workloads".to_owned()), Step::Key(name.clone())];
             return Some(Problem {
                 path,
-                message: "needs a rate in the `rates` of a measured phase".to_owned(),
+                message: "needs a rate in the `rates` of a measured phase, or a place in its `closed`"
+                    .to_owned(),
             });
         }
     }
@@ -114,12 +159,26 @@ fn check_top_level(profile: &Profile, rules: &mut Rules) {
     ] {
         rules.require(!is_given, &[key], "does not go with `workloads`");
     }
-    for (index, fault) in profile.faults.iter().enumerate() {
-        rules.require(
-            !fault.is(FaultKind::KillConsumer) && !fault.is(FaultKind::KillProducer),
-            &["fault", &index.to_string(), "kind"],
-            "kills a client, and cannot say of which workload; a fault of a server hits them all",
-        );
+}
+
+/// Refuses a fault that would kill no client, since the run would pass without it.
+fn check_fault(profile: &Profile, fault: &ScheduledFault, number: &str, rules: &mut Rules) {
+    if let Some(name) = &fault.workload {
+        check_name(profile, name, &["fault", number, "workload"], rules);
+    }
+    let who = fault.workload.as_deref().unwrap_or("a workload");
+    let consumers = if fault.is(FaultKind::KillConsumer) { " to a consumer" } else { "" };
+    rules.require(
+        profile.workloads.keys().any(|name| profile.hits_workload(fault, name)),
+        &["fault", number, "at"],
+        &format!("must lie in a phase in which {who} sends{consumers}"),
+    );
+}
+
+fn check_name(profile: &Profile, name: &str, path: &[&str], rules: &mut Rules) {
+    if !profile.workloads.contains_key(name) {
+        let known = Vec::from_iter(profile.workloads.keys().map(String::as_str));
+        rules.refuse(path, &format!("has `{name}`, which is none of the workloads {}", known.join(", ")));
     }
 }
 
@@ -160,18 +219,23 @@ fn check_phase(profile: &Profile, phase: &Phase, number: &str, rules: &mut Rules
     match phase.model {
         Model::Open => {
             let message = format!("is open, so the phase needs {example}; for a pause, write \"0/s\"");
-            rules.require(!phase.rates.is_empty(), &["phase", number, "model"], &message);
+            let has_load = !phase.rates.is_empty() || !phase.closed.is_empty();
+            rules.require(has_load, &["phase", number, "model"], &message);
         }
-        Model::Closed => rules.require(
-            phase.rates.is_empty(),
-            &["phase", number, "rates"],
-            "goes with model = \"open\"; in a closed phase, each workload has `in_flight` messages in flight",
-        ),
+        Model::Closed => {
+            let message = "goes with model = \"open\"; in a closed phase, each workload has `in_flight` messages in flight";
+            rules.require(phase.rates.is_empty(), &["phase", number, "rates"], message);
+            rules.require(phase.closed.is_empty(), &["phase", number, "closed"], message);
+        }
     }
-    for name in phase.rates.keys().filter(|name| !profile.workloads.contains_key(*name)) {
-        let known = Vec::from_iter(profile.workloads.keys().map(String::as_str));
-        let message = format!("has `{name}`, which is none of the workloads {}", known.join(", "));
-        rules.refuse(&["phase", number, "rates"], &message);
+    for name in phase.rates.keys() {
+        check_name(profile, name, &["phase", number, "rates"], rules);
+    }
+    for name in phase.closed.keys() {
+        let path = ["phase", number, "closed"];
+        check_name(profile, name, &path, rules);
+        let message = format!("has `{name}`, and so has `rates`; take it out of one");
+        rules.require(!phase.rates.contains_key(name), &path, &message);
     }
     rules.require(
         !phase.lacks_duration(),
@@ -193,7 +257,7 @@ fn check_phase(profile: &Profile, phase: &Phase, number: &str, rules: &mut Rules
 }
 
 /// Moves a problem of a workload's own profile to the key of the profile that the user wrote.
-fn in_workload(mut problem: Problem, name: &str) -> Problem {
+fn in_workload(mut problem: Problem, profile: &Profile, name: &str) -> Problem {
     let key = |text: &str| Step::Key(text.to_owned());
     match &problem.path[..] {
         [Step::Key(table), ..] if table == "workload" => {
@@ -204,6 +268,16 @@ fn in_workload(mut problem: Problem, name: &str) -> Problem {
         }
         [Step::Key(_), Step::Index(_), Step::Key(last)] if last == "rate" => {
             problem.path.splice(2.., [key("rates"), key(name)]);
+        }
+        [Step::Key(_), Step::Index(index), Step::Key(last)]
+            if last == "in_flight" && profile.phases[*index].closed.contains_key(name) =>
+        {
+            problem.path.splice(2.., [key("closed"), key(name)]);
+        }
+        [Step::Key(table), Step::Index(among_own), ..] if table == "fault" => {
+            let mut own = (0..profile.faults.len())
+                .filter(|index| profile.hits_workload(&profile.faults[*index], name));
+            problem.path[1] = Step::Index(own.nth(*among_own).unwrap_or(*among_own));
         }
         _ => {}
     }
@@ -229,6 +303,57 @@ mod tests {
         assert_eq!(payments.segments(), export.segments());
         for profile in [&profile, export] {
             assert_eq!(Profile::parse(&toml::to_string(profile).unwrap(), "shown").unwrap(), *profile);
+        }
+    }
+
+    fn with_faults(faults: &str) -> Result<Profile, String> {
+        Profile::parse(&format!("fault = [{faults}]\n{PLATFORM}"), "platform")
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_client_is_killed_in_the_workload_that_is_named_or_else_in_each_that_sends() {
+        for (keys, wanted) in
+            [("at = '1s'", [1, 0]), ("at = '6s'", [1, 1]), ("at = '6s', workload = 'export'", [0, 1])]
+        {
+            let profile = with_faults(&format!("{{ kind = 'kill-consumer', {keys} }}")).unwrap();
+            assert_eq!(
+                Vec::from_iter(profile.each_workload().iter().map(|own| own.faults.len())),
+                wanted,
+                "{keys}"
+            );
+        }
+        for (keys, wanted) in [
+            ("at = '1s', workload = 'export'", "in which export sends to a consumer"),
+            ("at = '15s'", "in which a workload sends"),
+            ("at = '6s', workload = 'exports'", "none of the workloads payments, export"),
+        ] {
+            let error = with_faults(&format!("{{ kind = 'kill-consumer', {keys} }}")).unwrap_err();
+            assert!(error.contains(wanted), "{keys}: {error}");
+        }
+        let second_is_wrong =
+            "{ kind = 'kill-consumer', at = '6s', workload = 'export' },\n{ kind = 'kill', at = '1s' }";
+        let error = with_faults(second_is_wrong).unwrap_err();
+        assert!(error.contains("line 2") && error.contains("needs a duration"), "{error}");
+    }
+
+    #[test]
+    fn a_closed_workload_runs_in_step_with_an_open_one() {
+        let text = PLATFORM
+            .replace(", export = { from = \"10/s\", to = \"200/s\" } }", " }\nclosed = { export = 8 }");
+        let after =
+            "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '5/s' }\nduration = '1s'";
+        let profile = Profile::parse(&format!("{text}\n{after}"), "platform").unwrap();
+        let [payments, export] = &profile.each_workload()[..] else { panic!("two workloads") };
+        let bulk = [payments, export].map(|own| (own.phases[1].model, own.phases[1].in_flight));
+        assert_eq!(bulk, [(Model::Open, None), (Model::Closed, Some(8))]);
+        assert_eq!([payments, export].map(Profile::segments), [[0..1, 1..2, 2..3], [0..1, 1..2, 2..3]]);
+        for (closed, wanted) in
+            [("export = 0", ".closed.export` must be 1 to"), ("payments = 8", "and so has `rates`")]
+        {
+            let error =
+                Profile::parse(&text.replace("export = 8", closed), "platform").unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
         }
     }
 

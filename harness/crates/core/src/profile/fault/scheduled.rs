@@ -24,6 +24,8 @@ pub struct ScheduledFault {
     pub duration: Option<Span>,
     /// The child of a composite whose servers it hits. Defaults to all children.
     pub child: Option<String>,
+    /// The one of several workloads whose client it kills. Defaults to all that can get the fault.
+    pub workload: Option<String>,
     /// For an upgrade, the server's settings from then on. They replace the subject's `server_settings`.
     pub server_settings: Option<BTreeMap<String, String>>,
 }
@@ -64,7 +66,7 @@ impl FaultAction {
 impl ScheduledFault {
     /// A fault that hits all of a subject's servers, and has no duration yet.
     pub fn new(at: Span, action: FaultAction) -> Self {
-        Self { at, action, target: None, duration: None, child: None, server_settings: None }
+        Self { at, action, target: None, duration: None, child: None, workload: None, server_settings: None }
     }
 
     /// The release that it changes to, if it is an upgrade.
@@ -197,6 +199,9 @@ impl fmt::Display for ScheduledFault {
             }
             (FaultAction::Upgrade(release), _) => write!(f, "upgrade to {release}")?,
             (FaultAction::Own(name), _) => f.write_str(name)?,
+        }
+        if let Some(workload) = &self.workload {
+            write!(f, " of {workload}")?;
         }
         match &self.child {
             Some(child) => write!(f, " in the child {child}"),

@@ -49,6 +49,9 @@ pub(super) struct FaultTable {
     /// The side of a dual write that the fault hits.
     #[serde(skip_serializing_if = "Option::is_none")]
     child: Option<String>,
+    /// With `[workloads]`: the one whose client is killed. By default, each that sends at that time loses one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workload: Option<String>,
     /// For `upgrade`: they replace all earlier ones. They may add only numbers, sizes, durations and switches.
     #[serde(skip_serializing_if = "Option::is_none")]
     server_settings: Option<toml::Table>,
@@ -103,6 +106,7 @@ impl TryFrom<FaultTable> for ScheduledFault {
             target: table.target,
             duration: table.duration,
             child: table.child,
+            workload: table.workload,
             server_settings,
         })
     }
@@ -112,12 +116,18 @@ const MISPLACED_DEGRADATION: &str =
     "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk";
 
 impl FaultTable {
-    /// Fails if a fault that kills a client has `child`, `target` or `duration`, which apply only to servers.
+    /// Fails if a fault that kills a client has `child`, `target` or `duration`, which apply only to servers, or if
+    /// any other fault has `workload`.
     fn check_fault_of_client(&self) -> Result<(), String> {
-        if !self.kind.basic_kind().is_some_and(FaultKind::hits_client) {
-            return Ok(());
-        }
         let kind = self.kind.name();
+        if !self.kind.basic_kind().is_some_and(FaultKind::hits_client) {
+            return match self.workload {
+                Some(_) => {
+                    Err(format!("`{kind}` hits the server of all workloads, so it takes no `workload`"))
+                }
+                None => Ok(()),
+            };
+        }
         if self.child.is_some() {
             return Err(format!("a {kind} hits a client, so it takes no `child`"));
         }
@@ -238,6 +248,7 @@ impl From<ScheduledFault> for FaultTable {
             bandwidth: None,
             version: None,
             child: fault.child,
+            workload: fault.workload,
             server_settings: None,
             name: None,
         };
@@ -281,6 +292,7 @@ mod tests {
     fn a_figure_that_is_missing_or_out_of_place_is_named() {
         for (keys, wanted) in [
             ("kind = 'kill-consumer'; target = 'leader'", "takes no `target`"),
+            ("kind = 'kill'; workload = 'export'", "takes no `workload`"),
             ("kind = 'slow-link'", "needs `latency`"),
             ("kind = 'slow-disk'; loss = '1%'", "takes a `latency`"),
             ("kind = 'kill'; jitter = '1ms'", "go with slow-link"),

@@ -2,6 +2,7 @@
 //! ends, and each part is a phase.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::scenario::Scenario;
@@ -29,12 +30,7 @@ pub(super) fn into_workloads(
 ) -> Result<(), ProfileError> {
     let mut cuts = BTreeSet::new();
     for scenario in scenarios.iter() {
-        if scenario.phases.iter().any(|phase| phase.rate.is_none()) {
-            let message =
-                "has users while other scenarios run; give it an arrival rate, or a time of its own";
-            return Err(scenario.table.about("executor", message));
-        }
-        cuts.extend(with_starts(scenario).flat_map(|(start, phase)| [start, start + phase.duration.0]));
+        cuts.extend(with_times(scenario).flat_map(|(time, _)| [time.start, time.end]));
     }
     let cuts = Vec::from_iter(cuts);
     for (number, &[from, to]) in (1..).zip(cuts.array_windows()) {
@@ -52,53 +48,62 @@ pub(super) fn into_workloads(
         }
         let mut own = Vec::new();
         for (part, &[from, to]) in profile.phases.iter_mut().zip(cuts.array_windows()) {
-            let covers =
-                |(start, phase): &(Duration, &Phase)| *start <= from && to <= *start + phase.duration.0;
-            let Some((start, stage)) = with_starts(scenario).find(covers) else { continue };
-            if stage.only_consumes() {
-                continue;
+            let stage = with_times(scenario).find(|(time, _)| time.start <= from && to <= time.end);
+            let Some((time, stage)) = stage.filter(|(_, stage)| !stage.only_consumes()) else { continue };
+            let rate = rate_between(stage, from - time.start, to - time.start);
+            if let Some(rate) = &rate {
+                part.rates.insert(name.clone(), rate.clone());
+                // The open workloads share this bound, so none may get less than its own.
+                part.in_flight = part.in_flight.max(Some(stage.in_flight()));
+            } else {
+                part.closed.insert(name.clone(), stage.in_flight());
             }
-            let rate = rate_between(stage, from - start, to - start);
-            part.rates.insert(name.clone(), rate.clone());
             part.measured = true;
-            // The workloads share this bound, so none may get less than its own.
-            part.in_flight = part.in_flight.max(Some(stage.in_flight()));
             let name = format!("{}.{name}", part.name);
-            own.push(Phase { name, rate: Some(rate), duration: part.duration, ..stage.clone() });
+            own.push(Phase { name, rate, duration: part.duration, ..stage.clone() });
         }
         scenario.phases = own;
     }
     check_sum_of_rates(options, &profile.phases)?;
     // A pause needs a rate too.
     let first = profile.workloads.keys().next().cloned().unwrap_or_default();
-    for pause in profile.phases.iter_mut().filter(|part| part.rates.is_empty()) {
+    for pause in profile.phases.iter_mut().filter(|part| !part.measured) {
         pause.rates.insert(first.clone(), RateShape::Constant(Rate::NONE));
+    }
+    if profile.phases.len() > 1 && profile.phases.iter().any(|part| !part.closed.is_empty()) {
+        let wait = "before and after each part with users, all scenarios wait until their backlog is gone";
+        profile.differences.push(wait.to_owned());
     }
     Ok(())
 }
 
-/// Yields each phase of a scenario with the time at which it begins.
-fn with_starts<'s>(scenario: &'s Scenario<'_>) -> impl Iterator<Item = (Duration, &'s Phase)> {
+/// Yields each phase of a scenario with its time. That is in whole milliseconds, or three steps of a ramp would end a
+/// nanosecond before their stage does.
+fn with_times<'s>(scenario: &'s Scenario<'_>) -> impl Iterator<Item = (Range<Duration>, &'s Phase)> {
+    let rounded = |time: Duration| {
+        let later = time + Duration::from_micros(500);
+        Duration::new(later.as_secs(), later.subsec_millis() * 1_000_000)
+    };
     let mut next = scenario.start;
     scenario.phases.iter().map(move |phase| {
         let start = next;
         next += phase.duration.0;
-        (start, phase)
+        (rounded(start)..rounded(next), phase)
     })
 }
 
-/// Returns the rate of an open `stage` between two times, which count from its start.
-fn rate_between(stage: &Phase, begin: Duration, end: Duration) -> RateShape {
-    match stage.rate.clone().expect("the stage is open") {
+/// Returns the rate of a `stage` between two times, which count from its start. A stage of users has none.
+fn rate_between(stage: &Phase, begin: Duration, end: Duration) -> Option<RateShape> {
+    Some(match stage.rate.clone()? {
         RateShape::Ramp { from, to } => {
             let at = |time: Duration| {
-                let share = time.div_duration_f64(stage.duration.0);
+                let share = time.div_duration_f64(stage.duration.0).min(1.0);
                 Rate::per_second(from.get() * (1.0 - share) + to.get() * share)
             };
             RateShape::Ramp { from: at(begin), to: at(end) }
         }
         constant => constant,
-    }
+    })
 }
 
 /// k6's `rps` bounds all scenarios together.
@@ -139,6 +144,24 @@ mod tests {
         assert!(by_workload.contains(&(&"orders".to_owned(), vec![300.0, 200.0, 0.0])), "{by_workload:?}");
         assert!(by_workload.contains(&(&"export".to_owned(), vec![0.0, 600.0, 1_000.0])), "{by_workload:?}");
         assert_eq!(profile.gates, [1, 2].map(|part| format!("*.part-{part}.orders.response_p95_us < 250ms")));
+    }
+
+    #[test]
+    fn users_beside_a_rate_become_a_closed_workload() {
+        let crowd = r#""scenarios": {
+            "crowd": { "executor": "ramping-vus", "startVUs": 3, "stages": [{ "duration": "10s", "target": 6 }] },"#;
+        let options = OPTIONS.replace(r#""scenarios": {"#, crowd);
+        let profile = super::super::import(&options, "shop.json").unwrap().profile;
+        let users = profile
+            .phases
+            .iter()
+            .map(|part| (part.duration.0.as_millis(), part.closed.get("crowd").copied()));
+        assert_eq!(
+            Vec::from_iter(users),
+            [(3_333, Some(4)), (2_667, Some(5)), (667, Some(5)), (3_333, Some(6)), (4_000, None)]
+        );
+        assert!(profile.phases[..4].iter().all(|part| part.rates.contains_key("orders")));
+        assert_eq!(profile.differences.len(), 2, "{:?}", profile.differences);
     }
 
     #[test]

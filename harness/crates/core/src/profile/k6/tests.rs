@@ -182,7 +182,6 @@ fn rates_use_their_time_unit_and_ramp_from_zero() {
 #[test]
 fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
     for (from, to, wants) in [
-        ("\"30s\"", "\"20s\"", ", line 13: `scenarios.crowd.executor` has users while other scenarios run"),
         (
             "constant-vus",
             "constant-users",
