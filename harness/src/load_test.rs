@@ -372,7 +372,7 @@ impl LoadTest {
 
     /// Searches between two rates for the highest that meets the [objective](Self::slo), as `queuebench capacity` does.
     pub fn capacity(self, from: impl AsRef<str>, to: impl AsRef<str>) -> Self {
-        self.parse("capacity", from.as_ref(), |request, from| request.search.from = from)
+        self.parse("capacity", from.as_ref(), |request, from| request.search.from = Some(from))
             .parse("capacity", to.as_ref(), |request, to| request.search.to = to)
             .set("capacity", |request| {
                 request.kind = Kind::Capacity;

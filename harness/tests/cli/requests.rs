@@ -175,6 +175,31 @@ fn a_slow_response_holds_no_request_back_and_a_bound_that_was_reached_is_ours() 
 }
 
 #[test]
+fn a_search_takes_the_service_of_a_profile_and_begins_at_its_rate() {
+    let shop = Shop::accepting(Duration::ZERO);
+    let profile = format!(
+        "name = 'shop'\nworkload.message.path = 'quick.toml'\n\
+         subjects.orders = {{ backend = 'service', url = 'http://{}/orders' }}\n\
+         phase = [{{ name = 'day', model = 'open', rate = '30/s', duration = '1s' }}]",
+        shop.address
+    );
+    std::fs::write(shop.dir.path().join("shop.toml"), profile).unwrap();
+    let search = |flags: &str| {
+        let line = format!("capacity --profile shop.toml --slo p50<60s {flags}");
+        command(shop.dir.path(), &words(&line)).output().unwrap()
+    };
+    let plan = text(&search("--dry-run").stdout);
+    assert!(plan.contains("probe: 20/s for 10s") && plan.contains("240 messages would go"), "{plan}");
+
+    let run = search("--to 20/s --step 1s --trials 1");
+    // A busy machine may hold the rate back, which misses the objective.
+    assert!(matches!(run.status.code(), Some(0 | 3)), "{}", text(&run.stderr));
+    let found = record(shop.dir.path())["capacity"]["subjects"].take();
+    assert_eq!((found.as_array().map(Vec::len), &found[0]["subject"]), (Some(1), &json!("orders")));
+    assert_eq!(found[0]["probes"][0]["response_us"]["count"], 20);
+}
+
+#[test]
 fn a_server_with_tls_is_checked_and_speaks_http2() {
     let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).unwrap();

@@ -20,6 +20,7 @@ fn a_profile_runs_on_its_own_subjects_unless_others_are_named() {
         ("kv", "of kv, etcd:"),
         ("cluster", "of cluster-3, cluster-7:"),
         ("smoke", "of memory, nats,"),
+        ("vacuum", "of postgres"),
     ] {
         assert_plans(&format!("run {profile}"), subjects);
         assert_plans(&format!("capacity --slo p99<1s --profile {profile}"), subjects);

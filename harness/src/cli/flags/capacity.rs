@@ -8,7 +8,7 @@ use queuebench_reports::gate::Slo;
 use super::load::KeyFlags;
 use super::recorded::Recorded;
 use super::run::RunFlags;
-use super::{Output, set_value};
+use super::{Output, set, set_value};
 use crate::run::experiment::Request;
 use crate::run::experiment::capacity::SearchOptions;
 
@@ -19,8 +19,7 @@ pub(crate) struct Capacity {
     /// arrive
     #[arg(long, value_name = "EXPR", required = true)]
     slo: Vec<Slo>,
-    /// Systems, separated by commas [default: memory,nats,kafka,composite; for a profile of the pipeline, the stores
-    /// or the cluster, its own]
+    /// Systems, separated by commas [default: those of the profile, as for `run`, or else memory,nats,kafka,composite]
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     backends: Vec<BackendName>,
     /// A built-in profile or a file; the search sends its messages, at rates of its own [default: standard]
@@ -47,8 +46,8 @@ impl Capacity {
 
 #[derive(Debug, Args)]
 pub(super) struct SearchFlags {
-    /// The first rate to try
-    #[arg(long, value_name = "RATE", default_value = "1k/s")]
+    /// The first rate to try [default: 1k/s; for a service, at most the profile's lowest constant rate]
+    #[arg(long, value_name = "RATE")]
     from: Option<Rate>,
     /// The highest rate to try
     #[arg(long, value_name = "RATE", default_value = "2M/s")]
@@ -60,8 +59,8 @@ pub(super) struct SearchFlags {
     #[arg(long, value_name = "PERCENT", default_value = "5")]
     precision: Option<f64>,
     /// Length of a trial's measured phase; extended at low rates, so that there are samples beyond the objective's
-    /// percentile
-    #[arg(long, value_name = "SPAN", default_value = "3s", conflicts_with = "duration")]
+    /// percentile [default: 3s; for a service 10s, or 20s if only its commits show its progress]
+    #[arg(long, value_name = "SPAN", conflicts_with = "duration")]
     step: Option<Span>,
     /// Time limit of the whole search; the rate found by then is still confirmed
     #[arg(long, value_name = "SPAN", default_value = "15m")]
@@ -70,11 +69,11 @@ pub(super) struct SearchFlags {
 
 impl SearchFlags {
     pub(super) fn fill(self, search: &mut SearchOptions) {
-        set_value(&mut search.from, self.from);
+        set(&mut search.from, self.from);
         set_value(&mut search.to, self.to);
         set_value(&mut search.growth, self.growth);
         set_value(&mut search.precision, self.precision);
-        set_value(&mut search.step, self.step);
+        set(&mut search.step, self.step);
         set_value(&mut search.limit, self.limit);
     }
 }

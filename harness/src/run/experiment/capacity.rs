@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::{Backend, BackendName};
+use queuebench_harness::subject::{BackendName, SubjectRequest};
 use queuebench_harness::units::{Rate, Span};
 use queuebench_queue::Durability;
 use queuebench_reports::gate::Slo;
 
 use super::command_line::flag;
-use super::compare::{backends_flag, or_usual, subjects_for};
+use super::compare::{backends_flag, subjects_for};
+use super::curve::{CurveTask, check_length_of_services};
 use super::draft::Draft;
 use super::load::LoadOptions;
 use super::point::Task;
@@ -21,27 +22,31 @@ use crate::capacity::Bounds;
 
 /// The trials that confirm a rate, unless `--trials` gives their number.
 const CONFIRMATIONS: u32 = 3;
+/// The first rate and the least length of a trial, for any subject but a service.
+const FROM_PER_S: f64 = 1_000.0;
+const STEP: Span = Span(Duration::from_secs(3));
 
 /// How a search chooses its rates.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct SearchOptions {
-    pub(crate) from: Rate,
+    /// `None` leaves it to the kind of subject, as for `step`.
+    pub(crate) from: Option<Rate>,
     pub(crate) to: Rate,
     pub(crate) growth: f64,
     /// In percent.
     pub(crate) precision: f64,
-    pub(crate) step: Span,
+    pub(crate) step: Option<Span>,
     pub(crate) limit: Span,
 }
 
 impl Default for SearchOptions {
     fn default() -> Self {
         Self {
-            from: "1k/s".parse().expect("a rate"),
+            from: None,
             to: "2M/s".parse().expect("a rate"),
             growth: 2.0,
             precision: 5.0,
-            step: Span(Duration::from_secs(3)),
+            step: None,
             limit: Span(Duration::from_secs(15 * 60)),
         }
     }
@@ -57,7 +62,7 @@ impl SearchOptions {
         has_own_faults: bool,
     ) -> Result<(), Usage> {
         let Self { from, to, growth, precision, limit, .. } = *self;
-        let step = self.step(load);
+        let step = self.given_step(load).unwrap_or(STEP);
         Usage::check(|names| {
             let problem = if question.slo.is_empty() {
                 format!("a capacity search needs an objective: give {}", names.slo)
@@ -69,7 +74,7 @@ impl SearchOptions {
                 format!("{}: a capacity search injects no faults; see `compare queues`", names.faults)
             } else if load.upgrade_to.is_some() {
                 "--upgrade-to: a capacity search injects no faults; see `compare queues`".to_owned()
-            } else if from > to {
+            } else if let Some(from) = from.filter(|from| *from > to) {
                 format!("{} must not be over {}: the search would begin at {from}", names.from, names.to)
             } else if !(1.1..=100.0).contains(&growth) {
                 "--growth must be 1.1 to 100".to_owned()
@@ -86,9 +91,20 @@ impl SearchOptions {
         })
     }
 
-    /// Returns the least length of each trial's measured phase. `--duration` is another name for `--step`, and wins.
-    fn step(&self, load: &LoadOptions) -> Span {
-        load.value("duration").unwrap_or(self.step)
+    /// Returns the least length of each trial's measured phase, if the user has chosen it. `--duration` is another name for
+    /// `--step`, and wins.
+    fn given_step(&self, load: &LoadOptions) -> Option<Span> {
+        load.value("duration").or(self.step)
+    }
+
+    /// Returns the first rate. A service acts on each message and may finish only a few, so it begins where its curve would.
+    fn first_rate(&self, profile: &Profile, subjects: &[SubjectRequest]) -> Rate {
+        let has_service = subjects.iter().any(|subject| subject.backend.is_service());
+        let usual_per_s = match CurveTask::for_profile(profile) {
+            Some(curve) if has_service => curve.first_per_s,
+            _ => FROM_PER_S,
+        };
+        self.from.unwrap_or(Rate::per_second(usual_per_s.min(self.to.get())))
     }
 
     /// Chooses the subjects of a search with the profile's messages, and words the commands that repeat the search.
@@ -102,13 +118,13 @@ impl SearchOptions {
         load: &LoadOptions,
         durability: Option<Durability>,
     ) -> Result<Draft, Usage> {
-        // A profile for pipelines, stores or the cluster brings its subjects. Any other gets the usual queues.
-        let takes_subjects_of_profile = backends.is_empty() && systems::own_subjects(&profile).is_some();
-        let subjects = if takes_subjects_of_profile {
+        let subjects = if backends.is_empty() {
             systems::subjects_of(&profile, durability)?
         } else {
-            subjects_for(&or_usual(backends, &Backend::COMPARED), &profile, durability)?
+            subjects_for(backends, &profile, durability)?
         };
+        let from = self.first_rate(&profile, &subjects);
+        let step = self.given_step(load).or(check_length_of_services(&subjects).map(Span)).unwrap_or(STEP);
         // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
         systems::fit_objective(&mut slo, &subjects, load.value("groups").unwrap_or(profile.workload.groups));
 
@@ -121,28 +137,28 @@ impl SearchOptions {
             compared: "capacity",
             subjects,
             profile,
-            task: Task::Capacity(self.task(slo, load)),
-            command: start.clone() + &self.words(name, load),
-            folder_command: start + &self.words(Some(folder_profile::FILE), load),
+            task: Task::Capacity(self.task(slo, from, step, load)),
+            command: start.clone() + &self.words(name, from, step, load),
+            folder_command: start + &self.words(Some(folder_profile::FILE), from, step, load),
         })
     }
 
-    fn task(&self, slo: Vec<Slo>, load: &LoadOptions) -> CapacityTask {
+    fn task(&self, slo: Vec<Slo>, from: Rate, step: Span, load: &LoadOptions) -> CapacityTask {
         let bounds = Bounds {
-            from_per_s: self.from.get(),
+            from_per_s: from.get(),
             to_per_s: self.to.get(),
             growth: self.growth,
             precision: self.precision / 100.0,
             // `--trials auto` does not parse as a number, so it gets the default too.
             confirmations: load.value("trials").unwrap_or(CONFIRMATIONS),
         };
-        CapacityTask { slo, bounds, step: self.step(load).0, time_limit: self.limit.0 }
+        CapacityTask { slo, bounds, step: step.0, time_limit: self.limit.0 }
     }
 
     /// Returns the search's flags for a command that repeats it. Defaults are spelled out, since a later release may
     /// change them.
-    fn words(&self, profile: Option<&str>, load: &LoadOptions) -> String {
-        let Self { from, to, growth, precision, step, limit } = self;
+    fn words(&self, profile: Option<&str>, from: Rate, step: Span, load: &LoadOptions) -> String {
+        let Self { to, growth, precision, limit, .. } = self;
         let mut words =
             format!(" --from {from} --to {to} --growth {growth} --precision {precision} --limit {limit}");
         if let Some(profile) = profile {

@@ -99,13 +99,9 @@ impl CurveTask {
         Some(Self { first_per_s: first_rate_per_s(profile, &phase), phase, step })
     }
 
-    /// Makes the steps long enough to show whether the services among `subjects` keep up. A service whose progress
-    /// shows only in its group's commits gets the longest step, since commits may be 5 s apart.
+    /// Makes the steps long enough to show whether the services among `subjects` keep up.
     pub(super) fn fit_to_services(mut self, subjects: &[SubjectRequest]) -> Self {
-        for service in subjects.iter().filter_map(SubjectRequest::service) {
-            let is_seen_by_commits = service.results.is_none() && service.terms().commits;
-            self.step = self.step.max(if is_seen_by_commits { STEP_MAX } else { STEP_OF_SERVICES });
-        }
+        self.step = self.step.max(step_of_services(subjects).unwrap_or_default());
         self
     }
 
@@ -177,6 +173,22 @@ impl CurveTask {
         profile.stop_when_behind = profile.shards == 1;
         profile
     }
+}
+
+/// Returns the shortest step that shows whether the services among `subjects` keep up, or `None` if there are none. A
+/// service whose progress shows only in its group's commits gets the longest step, since commits may be 5 s apart.
+fn step_of_services(subjects: &[SubjectRequest]) -> Option<Duration> {
+    let steps = subjects.iter().filter_map(SubjectRequest::service).map(|service| {
+        let is_seen_by_commits = service.results.is_none() && service.terms().commits;
+        if is_seen_by_commits { STEP_MAX } else { STEP_OF_SERVICES }
+    });
+    steps.max()
+}
+
+/// Returns how long a rate must last to count for the services among `subjects`, or `None` if there are none. A curve and
+/// both searches go by it, so that none of them passes a rate that another finds too high.
+pub(super) fn check_length_of_services(subjects: &[SubjectRequest]) -> Option<Duration> {
+    Some(step_of_services(subjects)?.max(CHECK_LENGTH))
 }
 
 /// Chooses the rate at which a curve begins: the lowest at which the profile itself sends the messages of `step`. That

@@ -1,6 +1,7 @@
 //! Says what an experiment will do, and how long that takes. A point is one complete load, a subject is a system under
 //! test, and a round is one trial of every subject.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use queuebench_harness::profile::{Model, Phase, Profile, RateShape, builtin};
@@ -29,9 +30,13 @@ pub(crate) fn plan(experiment: &Experiment) -> String {
         if !experiment.axes.is_empty() {
             lines.push(format!("At {}:", label(&experiment.axes, &point.values)));
         }
-        lines.extend(plan_of_trials(point, &experiment.task));
+        let first_trial = match &experiment.task {
+            Task::Rounds => Cow::Borrowed(&point.profile),
+            Task::Capacity(search) => Cow::Owned(search.probe(&point.profile, search.bounds.from_per_s)),
+        };
+        lines.extend(plan_of_trials(point, &experiment.task, &first_trial));
         lines.extend(service::preview(
-            &point.profile,
+            &first_trial,
             &point.subjects,
             point.has_more_trials(&experiment.task),
         ));
@@ -40,8 +45,8 @@ pub(crate) fn plan(experiment: &Experiment) -> String {
     lines.join("\n")
 }
 
-/// Returns the lines that describe a point's load, the subjects that are skipped, and the timeline of one trial.
-fn plan_of_trials(point: &Point, task: &Task) -> Vec<String> {
+/// Returns the lines that describe a point's load, the subjects that are skipped, and the timeline of its first trial.
+fn plan_of_trials(point: &Point, task: &Task, first_trial: &Profile) -> Vec<String> {
     let profile = &point.profile;
     let mut lines = Vec::new();
     if let Some(text) = &profile.description {
@@ -52,13 +57,9 @@ fn plan_of_trials(point: &Point, task: &Task) -> Vec<String> {
             lines.push(format!("{} is skipped: {obstacle}", subject.name));
         }
     }
-    match task {
-        Task::Rounds => lines.push(timeline(profile, &able(point))),
-        Task::Capacity(search) => {
-            lines.push(timeline(&search.probe(profile, search.bounds.from_per_s), &able(point)));
-            lines
-                .push(format!("The search changes the rate from trial to trial, up to {}.", highest(search)));
-        }
+    lines.push(timeline(first_trial, &able(point)));
+    if let Task::Capacity(search) = task {
+        lines.push(format!("The search changes the rate from trial to trial, up to {}.", highest(search)));
     }
     lines
 }

@@ -10,7 +10,7 @@ use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::Objective;
 
-use super::curve::CurveTask;
+use super::curve::{CurveTask, check_length_of_services};
 use super::load::LoadOptions;
 use super::point::{Point, Task};
 use super::probe::{CapacityTask, hold_profile};
@@ -198,7 +198,8 @@ impl Questions<'_> {
             // A soak test confirms a rate better than more short trials do.
             confirmations: if point.holds.is_empty() { point.profile.trials.min(3) } else { 1 },
         };
-        let step = phase.duration.0.min(HEADROOM_STEP_MAX);
+        let least = check_length_of_services(&point.subjects).unwrap_or_default();
+        let step = phase.duration.0.clamp(least, HEADROOM_STEP_MAX);
         let time_limit = (step + TRIAL_OVERHEAD) * HEADROOM_TRIALS;
         Ok(Some(CapacityTask { slo: self.options.slo.clone(), bounds, step, time_limit }))
     }

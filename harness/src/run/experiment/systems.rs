@@ -54,7 +54,7 @@ pub(super) fn has_test_store(backends: &[BackendName]) -> bool {
 
 /// Returns the names of the profile's subjects if it is a profile of the pipeline, the stores or the cluster. Returns
 /// `None` if one of its subjects is a plain queue, or is invalid.
-pub(super) fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
+fn own_subjects(profile: &Profile) -> Option<Vec<String>> {
     let subjects = subjects_of(profile, None).ok()?;
     if subjects.iter().any(is_queue) {
         return None;
