@@ -42,7 +42,7 @@ const UNKNOWN: &str = "unknown";
 /// Further leftovers are only counted.
 const NAMES_MAX: usize = 10;
 
-/// A place that the user named for a service cannot be found. A report of nothing would only bury that.
+/// A place that the user named for a service cannot be found, or takes none of the requests. A report of nothing would only bury that.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Misnamed(pub(crate) String);

@@ -20,6 +20,7 @@ use queuebench_harness::event::{Event, Order, Update};
 use queuebench_harness::ledger::Ledger;
 use queuebench_harness::plan::{Plan, Shard};
 use queuebench_harness::profile::{EndOrder, LoadEnd, MessageIds, Profile};
+use queuebench_harness::subject::service::WrongRequests;
 use queuebench_harness::subject::{ClientSettings, Deployment, QueueTrial, SubjectRequest};
 use queuebench_harness::trial::{ShardClocks, TrialConfig};
 use queuebench_harness::user_code::UserCode;
@@ -157,6 +158,9 @@ pub(crate) fn run(
     };
     let result = run_within(&allowance, spec, shard, out, coordination, &stop, &send_with_news);
     announce_stop(&allowance, &is_announced, send);
+    if let Some(WrongRequests(reason)) = result.as_ref().err().and_then(anyhow::Error::downcast_ref) {
+        send(&Update { event: Event::WrongRequests { reason: reason.clone() }, counts: Vec::new() });
+    }
     // The stop explains whatever else went wrong.
     match allowance.reason() {
         Some(reason) => anyhow::bail!("{reason}"),

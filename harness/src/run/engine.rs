@@ -25,6 +25,7 @@ use super::testbed::benchmark::{Benchmark, TrialResult};
 use super::testbed::trial_process::TrialParams;
 use super::testbed::warm_up::WarmUpPlan;
 use super::trial::calibrate;
+use crate::admission::Misnamed;
 use crate::ui::{TrialBar, Ui};
 
 mod any_testbed;
@@ -368,12 +369,17 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     ) -> anyhow::Result<()> {
         let name = &benchmark.request.name;
         // The progress shows "trial n of total", and that total has no climbs (the trials of a curve).
+        let is_first_trial = self.trials_begun == 0;
         if !matches!(order.purpose, Purpose::Climb { .. }) {
             self.trials_begun += 1;
         }
         let bar = open_bar(self.testbed.ui(), name, order, self.trials_begun, servers_built_at);
         let params = self.trial_params(order)?;
         let result = self.run_trial(benchmark, order.needs_fresh_servers, &params, &bar).await;
+        // After the first trial, the run has figures that are worth keeping, and its flags have worked.
+        if is_first_trial && let Some(reason) = self.testbed.wrong_requests() {
+            return Err(Misnamed(reason).into());
+        }
         self.record_broken_passes(benchmark, &mut parts[benchmark.point].journal);
         let Some(result) = result else {
             bar.end(INTERRUPTED);

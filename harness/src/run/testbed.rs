@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use queuebench_harness::profile::{FaultKind, Profile};
+use queuebench_harness::subject::service::WrongRequests;
 use queuebench_harness::subject::{Deployment, SubjectRequest, configure_at};
 use queuebench_model::{DeliveryVerdict, Doubt, Durability, Subject};
 use queuebench_queue::with_causes;
@@ -70,6 +71,8 @@ pub(crate) struct Testbed {
     full_servers: FullServers,
     /// Whether the latest trial failed because it ran out of open files.
     pub(crate) is_at_fixed_limit: bool,
+    /// Present if the latest trial failed because a service refused all its requests as wrong.
+    pub(crate) wrong_requests: Option<WrongRequests>,
 }
 
 /// A pass in which a subject broke its guarantee, of a warm-up that the testbed began by itself: while other servers
@@ -127,6 +130,7 @@ impl Testbed {
             usage_locks: Vec::new(),
             full_servers: FullServers::default(),
             is_at_fixed_limit: false,
+            wrong_requests: None,
         }
     }
 
@@ -278,6 +282,7 @@ impl Testbed {
     ) -> TrialResult {
         let request = &benchmark.request;
         self.is_at_fixed_limit = false;
+        self.wrong_requests = None;
         if let Err(reason) = self.ready_servers(benchmark, bar).await {
             return TrialResult::Failed(reason);
         }
@@ -305,6 +310,7 @@ impl Testbed {
             Ok(finished) => TrialResult::Whole(Box::new(finished)),
             Err(failure) => {
                 self.is_at_fixed_limit = matches!(failure.downcast_ref(), Some(Limit::OpenFiles));
+                self.wrong_requests = failure.downcast_ref().cloned();
                 TrialResult::Failed(with_causes(&*failure))
             }
         }

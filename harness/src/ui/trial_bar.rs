@@ -198,7 +198,8 @@ impl TrialBar {
             Event::Waiting { .. }
             | Event::Warning { .. }
             | Event::Sample { .. }
-            | Event::StoppedAtLimit { .. } => {}
+            | Event::StoppedAtLimit { .. }
+            | Event::WrongRequests { .. } => {}
         }
     }
 

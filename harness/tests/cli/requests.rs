@@ -228,7 +228,8 @@ fn a_wrong_url_or_a_refused_log_in_ends_the_load_at_once() {
     {
         let shop = Shop::start(None, move |_, _| async move { status.into_response() });
         let run = shop.load("--duration 1m");
-        assert_fails(&run, 1, wanted);
+        assert_fails(&run, 2, wanted);
+        assert_eq!((text(&run.stdout) + &text(&run.stderr)).matches(wanted).count(), 1);
         assert!(shop.requests.lock().unwrap().len() < 500);
     }
     let shop = Shop::accepting(Duration::ZERO);

@@ -48,6 +48,11 @@ pub enum Event {
         /// One sentence, with the limit, its figures and the ways out.
         reason: String,
     },
+    /// The load is ended, because all responses of a service point to a mistake of the user. The shard then fails.
+    WrongRequests {
+        /// One sentence, with the status and what to check.
+        reason: String,
+    },
     /// One of a service's results, with its values.
     Sample {
         /// Like `a typical result`.

@@ -237,6 +237,9 @@ impl QueueTrial<'_> {
     ) -> anyhow::Result<PassResult> {
         // `failure.stop` is a child of `self.stop`, so either of them stops the trial.
         let result = QueueTrial { stop: &failure.stop, ..self }.run(topics, guard);
+        if let Some(wrong) = failure.wrong_requests.get() {
+            return Err(wrong.clone().into());
+        }
         match failure.reason() {
             Some(reason) => anyhow::bail!("{reason}"),
             None => Ok(result),

@@ -71,6 +71,11 @@ pub(crate) trait AnyTestbed {
         false
     }
 
+    /// What to check, if the latest trial failed because a service refused all its requests as wrong.
+    fn wrong_requests(&self) -> Option<String> {
+        None
+    }
+
     /// Adds to a record what is known of the servers.
     fn describe_servers(&self, record: &mut Run);
 
@@ -153,6 +158,10 @@ impl AnyTestbed for Testbed {
 
     fn is_at_fixed_limit(&self) -> bool {
         self.is_at_fixed_limit
+    }
+
+    fn wrong_requests(&self) -> Option<String> {
+        self.wrong_requests.as_ref().map(ToString::to_string)
     }
 
     fn describe_servers(&self, record: &mut Run) {

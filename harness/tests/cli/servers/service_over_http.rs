@@ -88,7 +88,7 @@ fn a_result_that_comes_before_the_response_with_its_id_keeps_its_time() {
         assert_eq!([&trial["delivery"]["received"], &results["of_others"]], [20, 0]);
     }
     let wrong = host.load_shop(&shop, "--results bills --match body.number --id-from body.number");
-    assert_fails(&wrong, 1, "it has no id in `body.number`");
+    assert_fails(&wrong, 2, "it has no id in `body.number`");
 }
 
 #[test]

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::null::Null;
+use crate::client::service::WrongRequests;
 use crate::clock::{self, Nanos};
 use crate::description::program::{NAME, ProgramConfig};
 use crate::profile::{FaultKind, Profile};
@@ -49,13 +50,15 @@ const LAST_DEPTH_LIMIT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub(crate) struct Failure {
     reasons: Arc<[OnceLock<String>; 2]>,
+    /// Set if the failure is that the user's requests are wrong.
+    pub(crate) wrong_requests: Arc<OnceLock<WrongRequests>>,
     /// Stops the trial.
     pub(crate) stop: CancellationToken,
 }
 
 impl Failure {
     pub(crate) fn new(stop: &CancellationToken) -> Self {
-        Self { reasons: Arc::default(), stop: stop.child_token() }
+        Self { reasons: Arc::default(), wrong_requests: Arc::default(), stop: stop.child_token() }
     }
 
     pub(crate) fn report(&self, role: Role, reason: String) {

@@ -46,7 +46,7 @@ mod under_way;
 pub(crate) use fields::{describe_fields, places};
 pub(crate) use given_ids::GivenIds;
 pub(crate) use http::Endpoint;
-pub use http::check_url;
+pub use http::{WrongRequests, check_url};
 pub(crate) use ids::Ids;
 pub(crate) use matching::{Fit, Match, Matcher, Sought, locate};
 pub use observers::check_names;

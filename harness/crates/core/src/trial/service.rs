@@ -187,7 +187,7 @@ impl Seen {
             let tally = endpoint.tally.lock();
             // A short load ends before the tally gives up.
             if let Some(complaint) = tally.complaint() {
-                endpoint.fail(&complaint);
+                endpoint.fail_for_mistake(&complaint);
             }
             tally.blame_bound(trial);
             self.gaps.extend(tally.gap());

@@ -14,6 +14,7 @@ use queuebench_harness::plan::Shard;
 use queuebench_harness::plan_clock::PlanClock;
 use queuebench_harness::profile::EndOrder;
 use queuebench_harness::subject::ClientSettings;
+use queuebench_harness::subject::service::WrongRequests;
 use queuebench_harness::trial::LEAD_NS;
 use queuebench_testcontainers::Cores;
 use tokio::sync::mpsc;
@@ -297,6 +298,7 @@ impl<'a> Crew<'a> {
             }
             // The other shards must stop too, and the shard's own failure comes only after it has removed its topics.
             Event::StoppedAtLimit { reason } => self.fail(StoppedAtLimit(reason).into()),
+            Event::WrongRequests { reason } => self.fail(WrongRequests(reason).into()),
             Event::Sample { caption, values } => {
                 bar.show_values(format!("{caption} of {}", self.spec.subject), &values);
             }

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use self::connect::Connector;
 use self::pool::Pool;
 use self::reply::Reply;
+use self::tally::Ending;
 use super::{Sent, UnderWay};
 use crate::client::program::{Failure, Role};
 use crate::clock::{self, Nanos};
@@ -32,6 +33,11 @@ pub(crate) use tally::Tally;
 
 /// How often `flush` looks whether all responses have come.
 const FLUSH_PAUSE: Duration = Duration::from_millis(2);
+
+/// No request of a trial has succeeded, and the responses point to a mistake in the user's flags.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct WrongRequests(pub String);
 
 /// What the producers of one shard share.
 pub(crate) struct Endpoint {
@@ -91,15 +97,25 @@ impl Endpoint {
         }
         self.under_way.settle(sent, outcome, None);
         self.under_way.note_response(now);
-        let complaint = self.tally.lock().note(reply, lacks_id, now);
-        if let Some(complaint) = complaint {
-            self.fail(&complaint);
+        let ending = self.tally.lock().note(reply, lacks_id, now);
+        match ending {
+            Some(Ending::Shortage(reason)) => self.fail(&reason),
+            Some(Ending::Mistake(complaint)) => self.fail_for_mistake(&complaint),
+            None => {}
         }
         outcome
     }
 
+    /// Ends the trial with the tally's `complaint`.
+    pub(crate) fn fail_for_mistake(&self, complaint: &str) {
+        self.failure
+            .wrong_requests
+            .get_or_init(|| WrongRequests(format!("{}: {complaint}", self.template.origin)));
+        self.failure.stop.cancel();
+    }
+
     /// Ends the trial without a result.
-    pub(crate) fn fail(&self, reason: &str) {
+    fn fail(&self, reason: &str) {
         self.failure.report(Role::Producer, format!("{}: {reason}", self.template.origin));
     }
 }

@@ -20,6 +20,14 @@ const MISTAKES_MAX: u64 = 100;
 
 const CHECK_ID: &str = "check `id_from`. A body is read only up to 1 MiB, and without compression";
 
+/// Why a trial must end.
+pub(super) enum Ending {
+    /// This machine has run out of something.
+    Shortage(String),
+    /// The user's flags are wrong.
+    Mistake(String),
+}
+
 #[derive(Default)]
 pub(crate) struct Tally {
     id_from: Option<IdPlace>,
@@ -51,14 +59,14 @@ impl Tally {
     }
 
     /// Counts a reply, which `lacks_id` if it accepts the request without an id. Returns why the trial must end.
-    pub(super) fn note(&mut self, reply: &Reply, lacks_id: bool, now: Nanos) -> Option<String> {
+    pub(super) fn note(&mut self, reply: &Reply, lacks_id: bool, now: Nanos) -> Option<Ending> {
         match reply {
             Reply::Response { status, .. } => *self.statuses.entry(*status).or_default() += 1,
             Reply::TimedOut => self.figures.timed_out += 1,
             Reply::NoConnection(error) if is_our_shortage(error) => {
-                return Some(format!(
+                return Some(Ending::Shortage(format!(
                     "this machine cannot open a further connection ({error}); lower `connections`"
-                ));
+                )));
             }
             Reply::NoConnection(_) | Reply::Broken(_) => self.figures.disconnected += 1,
         }
@@ -75,7 +83,7 @@ impl Tally {
         let since = self.mistake.as_ref().map_or(now, |(since, _)| *since);
         self.mistake = self.mistake_in(reply, lacks_id).map(|words| (since, words));
         let has_lasted = self.replies >= MISTAKES_MIN && now - since >= MISTAKES_FOR_NS;
-        if has_lasted || self.replies >= MISTAKES_MAX { self.complaint() } else { None }
+        if has_lasted || self.replies >= MISTAKES_MAX { self.complaint().map(Ending::Mistake) } else { None }
     }
 
     /// Says what is wrong if all replies so far have shown a mistake.
@@ -150,7 +158,7 @@ mod tests {
         (1..).zip(statuses).find_map(|(second, status)| {
             let status = StatusCode::from_u16(*status).unwrap();
             let reply = Reply::Response { status, has_retry_after: false, id: None };
-            tally.note(&reply, false, second * 1_000_000_000)
+            tally.note(&reply, false, second * 1_000_000_000).and_then(|_| tally.complaint())
         })
     }
 
