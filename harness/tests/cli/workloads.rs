@@ -93,6 +93,7 @@ fn what_names_no_workload_is_refused_before_anything_starts() {
     for (flags, wanted) in [
         ("--gate *.*.payment.p99<1s", "the workloads payments, export"),
         ("--gate *.calm.export.p99<1s", "matches nothing that is measured"),
+        ("--gate recovery<1s", "matches nothing that is measured"),
         ("--payload 1KiB", "workloads.payments.payload"),
         ("--rate 5/s", "phase.NAME.rates.payments"),
         ("--curve", "`queuebench capacity` scales"),
@@ -101,6 +102,8 @@ fn what_names_no_workload_is_refused_before_anything_starts() {
         let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory {flags}")));
         assert_fails(&run, 2, wanted);
     }
+    let with_fault = format!("{RUN} --backends nats --faults kill-consumer --gate recovery<1s --dry-run");
+    assert_exit(&queuebench(dir.path(), &words(&with_fault)), 0);
     let plan = text(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory --dry-run"))).stdout);
     assert!(plan.contains("200/s of payments and 100/s of export for 1s"), "{plan}");
 }
@@ -146,18 +149,33 @@ fn a_workload_at_top_speed_is_the_load_that_another_is_compared_under() {
 }
 
 #[test]
+fn a_latency_does_not_pass_on_the_few_messages_that_were_not_cleared() {
+    // A few hundred messages are minutes of work.
+    let closed = PLATFORM.replace(", export = '100/s' }", " }\nclosed = { export = 64 }");
+    let dir = with_profile(&closed.replace("'10KiB'", "'100B'").replace("'20ms'", "'500ms'"));
+    let run =
+        queuebench(dir.path(), &words(&format!("{RUN} --backends memory --gate *.bulk.export.p99<30s")));
+    assert_exit(&run, 3);
+    assert!(in_one_line(&run.stdout).contains("was cleared and has no latency"), "{}", text(&run.stdout));
+}
+
+#[test]
 #[ignore = "needs NATS"]
 fn a_killed_consumer_costs_only_its_own_workload_a_redelivery() {
     let profile = PLATFORM.replace("'1s'", "'6s'").replace("/s', export = '100/s'", "/s', export = '20/s'");
     let fault = "[[fault]]\nkind = 'kill-consumer'\nworkload = 'export'\nat = '600ms'\n";
     let dir = with_profile(&format!("{profile}{fault}[subjects.nats]\nack_wait_ms = 3000\n"));
-    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native")));
+    let run =
+        queuebench(dir.path(), &words(&format!("{RUN} --backends nats --via native --gate recovery<1min")));
     assert_exit(&run, 0);
+    let asked = [1, 2].map(|number| point(&dir, number)["asked"].as_array().map(Vec::len));
+    assert_eq!(asked, [None, Some(1)], "the payments have nothing to recover from");
     assert_eq!([received(&dir, 1), received(&dir, 2)], [Some(1_300), Some(120)]);
     let [payments, export] = [1, 2].map(|number| point(&dir, number)["subjects"][0]["trials"][0].take());
     assert_eq!([&payments, &export].map(|trial| trial["faults"].as_array().map_or(0, Vec::len)), [0, 1]);
     assert!(export["phases"][1]["end_to_end_us"]["max"].as_f64() > Some(2.9e6), "{export}");
-    assert!(in_one_line(&run.stdout).contains("For export: When a consumer"), "{}", text(&run.stdout));
+    let summary = in_one_line(&run.stdout);
+    assert!(summary.contains("export: When a consumer") && !summary.contains("uring bulk"), "{summary}");
 }
 
 #[test]

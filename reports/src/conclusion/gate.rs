@@ -93,6 +93,15 @@ pub enum GateError {
     },
 }
 
+/// What one of several workloads does in a measured phase, by its plan.
+#[derive(Clone, Copy, Debug)]
+pub struct WorkloadPhase<'a> {
+    pub name: &'a str,
+    pub sends: bool,
+    /// Whether a fault that hits the workload begins in it.
+    pub has_fault: bool,
+}
+
 impl Gate {
     /// Checks, before the run starts, that the gate matches one of these subjects and measured phases.
     ///
@@ -131,18 +140,28 @@ impl Gate {
     }
 
     /// Whether it limits something that a workload has. `subjects` are those of the run, and `phases` the workload's
-    /// measured ones, each with whether it sends in it. The gate must be without the workload's name.
+    /// measured ones. The gate must be without the workload's name.
     ///
-    /// In a phase without messages, only an earlier backlog can be limited. A workload that only publishes has no consumers.
-    pub fn fits_workload(&self, subjects: &[&str], phases: &[(&str, bool)], only_publishes: bool) -> bool {
-        let is_about_backlog = matches!(self.target, Target::KeptUp(_))
-            || matches!(self.metric(), Some(Metric::Lag | Metric::DrainTime));
-        let mut has_sent = false;
+    /// In a phase without messages, only an earlier backlog can be limited. A time to recover needs a fault, and messages
+    /// from then on. A workload that only publishes has no consumers.
+    pub fn fits_workload(
+        &self,
+        subjects: &[&str],
+        phases: &[WorkloadPhase<'_>],
+        only_publishes: bool,
+    ) -> bool {
+        let any_sends = |phases: &[WorkloadPhase<'_>]| phases.iter().any(|phase| phase.sends);
         let mut fitting = Vec::new();
-        for &(phase, sends) in phases {
-            has_sent |= sends;
-            if sends || has_sent && is_about_backlog {
-                fitting.push(phase);
+        for (index, phase) in phases.iter().enumerate() {
+            let fits = match (&self.target, self.metric()) {
+                (Target::KeptUp(_), _) | (_, Some(Metric::Lag | Metric::DrainTime)) => {
+                    any_sends(&phases[..=index])
+                }
+                (_, Some(Metric::Recovery)) => phase.has_fault && any_sends(&phases[index..]),
+                _ => phase.sends,
+            };
+            if fits {
+                fitting.push(phase.name);
             }
         }
         !(only_publishes && self.needs_consumers()) && self.check_names(subjects, &fitting).is_ok()
@@ -157,9 +176,7 @@ impl Gate {
         let skipped = run.skipped.iter().map(|skipped| skipped.subject.as_str());
         let subjects =
             Vec::from_iter(run.subjects.iter().map(|subject| subject.name.as_str()).chain(skipped));
-        let measured = run.profile.phases.iter().filter(|phase| phase.is_measured);
-        let phases =
-            Vec::from_iter(measured.map(|phase| (phase.name.as_str(), !run.only_consumes_in(&phase.name))));
+        let phases = run.phases_of_workload();
         // A search has only its probes, whatever phases the profile has.
         run.capacity.is_none() && !gate.fits_workload(&subjects, &phases, run.profile.only_publishes)
     }

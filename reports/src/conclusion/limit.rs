@@ -146,7 +146,31 @@ impl<'r> Judge<'r> {
             verdict.reading.value = None;
             return verdict.in_doubt(LimitOutcome::Tolerated, doubt);
         }
+        if verdict.outcome == LimitOutcome::Passed
+            && let Some(doubt) = self.why_cleared_messages_may_miss(phase, measure, limit)
+        {
+            return verdict.in_doubt(LimitOutcome::Inconclusive, &doubt);
+        }
         self.for_real_time(verdict, phase, measure)
+    }
+
+    /// The backlog that a closed phase leaves is cleared without its work, and has no latency. Says so if the work would have
+    /// outlasted the limit, for enough messages to reach its percentile.
+    fn why_cleared_messages_may_miss(&self, phase: &str, measure: Measure, limit_us: f64) -> Option<String> {
+        let Measure::Metric(metric) = measure else { return None };
+        if !metric.is_end_to_end() {
+            return None;
+        }
+        let finished_per_s = self.worker_limit_per_s? * self.run.profile.consumer_groups as f64;
+        let share_beyond = 1.0 - metric.quantile().unwrap_or(1.0);
+        measured_as(self.subject, phase).find_map(|(_, phase)| {
+            let jobs = phase.consumers.as_ref()?;
+            let too_late = jobs.cleared as f64 - finished_per_s * limit_us / 1e6;
+            let work_s = jobs.cleared as f64 / finished_per_s;
+            (too_late > share_beyond * jobs.deliveries as f64).then(|| {
+                format!("the phase left {work_s:.0} s of work, which was cleared and has no latency; give it a rate")
+            })
+        })
     }
 
     /// Takes back a pass that may be due to a shrunken time.

@@ -98,6 +98,15 @@ pub(super) fn verdicts_of_all(
     worst.into_values().collect()
 }
 
+impl Concluded {
+    /// Whether its workload has a fault, and sends in no phase from then on.
+    pub(crate) fn is_idle_from_first_fault(&self) -> bool {
+        let phases = self.run.phases_of_workload();
+        let first = phases.iter().position(|phase| phase.has_fault);
+        first.is_some_and(|first| phases[first..].iter().all(|phase| !phase.sends))
+    }
+}
+
 impl Sweep {
     /// Yields the points that ran at the same time as `point`, with itself.
     pub(crate) fn at_once_with<'s>(&'s self, point: &'s Point) -> impl Iterator<Item = &'s Point> {
@@ -119,7 +128,8 @@ impl Sweep {
     pub(crate) fn interferences(&self) -> Vec<Interference<'_>> {
         let mut all = Vec::new();
         for point in &self.points {
-            let sending = sending_phases(&point.run);
+            let mut sending = sending_phases(&point.run);
+            sending.retain(|phase| !self.had_fault_in(phase));
             for (index, busy) in sending.iter().enumerate() {
                 let has_same_rate = |phase: &&String| rate_in(&point.run, phase) == rate_in(&point.run, busy);
                 let of_others = |phase: &str| self.offered_by_others(point, phase);
@@ -140,6 +150,11 @@ impl Sweep {
         all
     }
 
+    /// Whether any workload had a fault in a phase. That would explain a change, also of another on the same server.
+    fn had_fault_in(&self, phase: &str) -> bool {
+        self.each().flat_map(|run| &run.subjects).any(|subject| subject.row(phase).conditions.had_fault())
+    }
+
     /// The messages a second that all workloads but that of `point` plan in a phase, or reach at top speed.
     fn offered_by_others(&self, point: &Point, phase: &str) -> f64 {
         let others = self.points.iter().filter(|other| other.index != point.index);
@@ -151,11 +166,10 @@ impl Sweep {
     }
 }
 
-/// The measured phases in which a workload has a planned rate, and no fault would explain a change.
+/// The measured phases in which a workload has a planned rate.
 fn sending_phases(run: &Concluded) -> Vec<String> {
     let mut phases = run.measured_phases();
     phases.retain(|phase| !run.run.only_consumes_in(phase) && rate_in(run, phase).is_some());
-    phases.retain(|phase| run.subjects.iter().all(|subject| !subject.row(phase).conditions.had_fault()));
     phases
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::Run;
+use crate::conclusion::gate::WorkloadPhase;
 
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
@@ -289,6 +290,27 @@ impl Run {
     /// Whether the rate of a phase is zero.
     pub(crate) fn only_consumes_in(&self, phase: &str) -> bool {
         self.planned(phase).is_some_and(|planned| planned.peak_per_s == Some(0.0))
+    }
+
+    /// The measured phases, with what the run's workload does in each.
+    pub(crate) fn phases_of_workload(&self) -> Vec<WorkloadPhase<'_>> {
+        let faults = self.profile.as_written["fault"].as_array().into_iter().flatten();
+        let times = Vec::from_iter(faults.filter_map(|fault| length(fault["at"].as_str()?)));
+        let mut start = jiff::SignedDuration::ZERO;
+        let mut phases = Vec::new();
+        for phase in &self.profile.phases {
+            let end = start.saturating_add(phase.length.unwrap_or_default());
+            if phase.is_measured {
+                let has_fault = times.iter().any(|at| (start..end).contains(at));
+                phases.push(WorkloadPhase {
+                    name: &phase.name,
+                    sends: !self.only_consumes_in(&phase.name),
+                    has_fault,
+                });
+            }
+            start = end;
+        }
+        phases
     }
 
     /// The constant rate that was asked for. Random arrivals come to a slightly different one in each trial.

@@ -6,7 +6,7 @@ use queuebench_harness::subject::{
     BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
 };
 use queuebench_harness::units::Size;
-use queuebench_reports::gate::{Gate, Slo};
+use queuebench_reports::gate::{Gate, Slo, WorkloadPhase};
 use queuebench_testcontainers::{Server, Via};
 
 use super::gates::Gates;
@@ -140,8 +140,7 @@ pub(super) fn check_gates(
     let each = profile.each_workload();
     for gate in &gates.gates {
         let fits = |(name, own): (&&str, &Profile)| {
-            let measured = own.phases.iter().filter(|phase| phase.measured);
-            let phases = Vec::from_iter(measured.map(|phase| (phase.name.as_str(), !phase.only_consumes())));
+            let phases = phases_of_workload(own);
             let gate = gate.for_workload(name, &all);
             gate.is_some_and(|gate| gate.fits_workload(&names, &phases, own.workload.groups == 0))
         };
@@ -156,6 +155,17 @@ pub(super) fn check_gates(
         }
     }
     Ok(())
+}
+
+/// The measured phases of one workload's profile, with what it does in each.
+fn phases_of_workload(own: &Profile) -> Vec<WorkloadPhase<'_>> {
+    let mut phases = Vec::new();
+    for (index, phase) in own.phases.iter().enumerate().filter(|(_, phase)| phase.measured) {
+        let time = own.planned_start(index)..own.planned_start(index + 1);
+        let has_fault = own.faults.iter().any(|fault| time.contains(&fault.at.0));
+        phases.push(WorkloadPhase { name: &phase.name, sends: !phase.only_consumes(), has_fault });
+    }
+    phases
 }
 
 /// Refuses a limit that names a figure of consumers, for a load that only publishes.

@@ -87,6 +87,10 @@ impl Request {
         // A search has no number of trials that is known beforehand.
         if draft.task.is_rounds() {
             gates.check_trials(fixed_trials(&points[0].profile))?;
+            // Which workloads a gate means depends on their rates and faults, which a flag or a swept value may change.
+            for point in points.iter().filter(|point| !point.profile.workloads.is_empty()) {
+                checks::check_gates(&gates, &point.profile, &point.subjects)?;
+            }
         }
         for warning in gates.warnings() {
             remarks.warn(&warning);
@@ -291,7 +295,9 @@ impl Request {
     fn read_gates(&self, draft: &Draft) -> anyhow::Result<Gates> {
         if draft.task.is_rounds() {
             let gates = self.gates.read(&draft.profile.gates)?;
-            checks::check_gates(&gates, &draft.profile, &draft.subjects)?;
+            if draft.profile.workloads.is_empty() {
+                checks::check_gates(&gates, &draft.profile, &draft.subjects)?;
+            }
             return Ok(gates);
         }
         let gates = self.gates.read(&[])?;

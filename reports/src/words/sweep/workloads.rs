@@ -54,6 +54,9 @@ impl Sweep {
 
 /// The first reply of a workload's own report, like `For payments: At 50/s, nats has the lowest p95.`
 fn own_sentence(Point { run, values, .. }: &Point) -> Option<String> {
+    if run.is_idle_from_first_fault() {
+        return Some(format!("For {}: It sent nothing during or after the fault.", values.last()?));
+    }
     let said = sentences(run);
     let Line { result, rest, .. } = said.reply.first()?;
     Some(format!("For {}: {}{rest}", values.last()?, capitalized(result)))

@@ -25,7 +25,7 @@ impl Profile {
 
     /// Returns when the phase at `index` begins, counted from the start of the load, if the load never waits between
     /// phases.
-    pub(crate) fn planned_start(&self, index: usize) -> Duration {
+    pub fn planned_start(&self, index: usize) -> Duration {
         self.phases[..index].iter().map(|phase| phase.duration.0).sum()
     }
 
