@@ -150,6 +150,11 @@ impl PhaseOrder {
         now >= self.latest_end || self.halt.is_triggered()
     }
 
+    /// Waits until the phase begins, or for a halt. Its order comes a little ahead.
+    pub(super) async fn until_start(&self) {
+        self.sleep_until_or_halt(self.start, HALT_CHECK).await;
+    }
+
     /// Waits for the phase's `latest_end`, after which nothing more may be sent, or for a halt.
     pub(crate) async fn until_over(&self) {
         self.sleep_until_or_halt(self.latest_end, HALT_CHECK).await;

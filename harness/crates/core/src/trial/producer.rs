@@ -214,6 +214,8 @@ async fn closed_phase<P: Publisher>(
     order: &PhaseOrder,
     spec: &ProducerSpec,
 ) -> Result<(), TrialError> {
+    sender.get_ready_to_wait();
+    order.until_start().await;
     let tracker = Arc::clone(&sender.tracker);
     // Use one timer for the whole phase: a timer for each wait would cost too much.
     let mut over = pin!(order.until_over());

@@ -86,6 +86,16 @@ fn every_message_is_accounted_for_in_every_group() {
 }
 
 #[test]
+fn a_closed_phase_sends_nothing_before_it_begins() {
+    // Only a trial with a fault keeps the due times. Without a runner, nobody injects it.
+    let trial = run_null(&format!("fault = [{{ at = '1ms', kind = 'kill-producer' }}]{OPEN}")).trial;
+    let between_s = trial.phases[0].end_s..trial.phases[1].start_s;
+    let bins = trial.message_times.expect("it has a fault").bins;
+    let early = bins.values().find(|bin| between_s.contains(&crate::clock::seconds(bin.first_due)));
+    assert_eq!(early, None, "{between_s:?}");
+}
+
+#[test]
 fn a_phase_lasts_its_full_duration_after_its_last_message() {
     let sparse = OPEN.replace("2k/s", "15/m");
     let outcome = run_null(&sparse);
