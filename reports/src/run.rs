@@ -34,7 +34,7 @@ pub(crate) use promise::{AckPromise, durability, provisioner};
 pub(crate) use tuning::Tuning;
 
 pub use name::{NameError, parse_name};
-pub use profile::Profile;
+pub use profile::{Profile, WorkloadPhase};
 pub use warning::Warning;
 pub use warning_code::WarningCode;
 

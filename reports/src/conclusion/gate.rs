@@ -29,7 +29,7 @@ use crate::{
         limit::{Measure, applies},
     },
     record,
-    run::Run,
+    run::{Run, WorkloadPhase},
 };
 
 mod advice;
@@ -91,15 +91,6 @@ pub enum GateError {
         /// The gate as written.
         gate: String,
     },
-}
-
-/// What one of several workloads does in a measured phase, by its plan.
-#[derive(Clone, Copy, Debug)]
-pub struct WorkloadPhase<'a> {
-    pub name: &'a str,
-    pub sends: bool,
-    /// Whether a fault that hits the workload begins in it.
-    pub has_fault: bool,
 }
 
 impl Gate {

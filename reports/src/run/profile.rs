@@ -6,7 +6,6 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::Run;
-use crate::conclusion::gate::WorkloadPhase;
 
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
@@ -33,6 +32,15 @@ pub struct Profile {
     pub as_written: Value,
     /// Names each value that did not decode.
     pub(crate) unreadable: Vec<String>,
+}
+
+/// What one of several workloads does in a measured phase, by its plan.
+#[derive(Clone, Copy, Debug)]
+pub struct WorkloadPhase<'a> {
+    pub name: &'a str,
+    pub sends: bool,
+    /// Whether a fault that hits the workload begins in it.
+    pub has_fault: bool,
 }
 
 #[derive(Clone, Debug)]

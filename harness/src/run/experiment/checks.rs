@@ -6,7 +6,8 @@ use queuebench_harness::subject::{
     BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
 };
 use queuebench_harness::units::Size;
-use queuebench_reports::gate::{Gate, Slo, WorkloadPhase};
+use queuebench_reports::gate::{Gate, Slo};
+use queuebench_reports::run::WorkloadPhase;
 use queuebench_testcontainers::{Server, Via};
 
 use super::gates::Gates;
