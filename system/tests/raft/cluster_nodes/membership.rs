@@ -160,8 +160,9 @@ async fn a_new_machine_takes_over_an_old_name() {
     nodes[old].stop().await;
     let elsewhere = tempfile::tempdir().unwrap();
     let new = start(number, elsewhere.path(), &[living[1]]).await;
+    // While it replays the log, it also shows the three members from before that write.
+    until("the earlier write", || new.custom_data("kept").is_ok_and(|value| value == "x")).await;
     until("the new one in", || agreed(&new, 3) && living.iter().all(|kit| agreed(kit, 3))).await;
-    assert_eq!(new.custom_data("kept").unwrap(), "x");
     // Its vote counts in place of the old one: the cluster goes on without another.
     eventually("the old vote is no longer counted", async || {
         get(living[0], "/consensus/stats").await["num_peers"] == 2
