@@ -104,6 +104,15 @@ async fn under<T>(
 }
 
 async fn p99(to: SocketAddr) -> Duration {
+    // On the attackers' runtime, the healthy client would also wait for their work.
+    let measure = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(p99_of_requests(to))
+    };
+    tokio::task::spawn_blocking(measure).await.unwrap()
+}
+
+async fn p99_of_requests(to: SocketAddr) -> Duration {
     let mut client = Client::connect(to).await;
     let mut times = Vec::new();
     for _ in 0..HEALTHY {
