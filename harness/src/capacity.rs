@@ -22,8 +22,13 @@ const STREAK_MAX: u32 = 9;
 const RESTARTS_MAX: u32 = 2;
 /// The probability that the limit is below the rate chosen for confirmation.
 const CONFIRM_QUANTILE: f64 = 0.25;
+/// The trial above unclear ones uses this share of the precision, so that rounding keeps it within that.
+const ABOVE_SHARE: f64 = 0.9;
 /// Below the first rate, the search goes down by this factor at most before it gives up.
 const FLOOR: f64 = 1_000.0;
+
+/// The precision of `capacity`, and of every search on a service.
+pub(crate) const PRECISION_PERCENT: f64 = 5.0;
 
 /// The range and precision of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -68,6 +73,10 @@ pub(crate) struct Search {
     good: Option<f64>,
     /// The latest rate that failed, and whether the subject or the harness caused that.
     bad: Option<(f64, Verdict)>,
+    /// Each rate at which the subject itself missed.
+    missed: Vec<f64>,
+    /// See `after_bisection`.
+    has_tried_above: bool,
     limit: Limit,
     /// Bisection trials so far.
     bisections: u32,
@@ -123,6 +132,8 @@ impl Search {
             floor_per_s: bounds.floor_per_s().min(first),
             good: None,
             bad: None,
+            missed: Vec::new(),
+            has_tried_above: false,
             limit: Limit::between(bounds.floor_per_s().min(first), bounds.to_per_s),
             bisections: 0,
             streak: Streak::default(),
@@ -144,6 +155,14 @@ impl Search {
         }
     }
 
+    /// A search between a rate that is known to hold, `bounds.from_per_s`, and one that is known to fail, `bounds.to_per_s`.
+    pub(crate) fn between(bounds: Bounds) -> Self {
+        let mut search = Self::above(bounds, bounds.from_per_s);
+        search.limit.tell(bounds.from_per_s, true);
+        search.add_searching_trial(bounds.to_per_s, ProbeKind::Growth, Verdict::Broke);
+        search
+    }
+
     /// The rate to try next and the purpose of that trial; `None` when the search is over.
     pub(crate) fn next(&self) -> Option<(f64, ProbeKind)> {
         match self.stage {
@@ -155,6 +174,9 @@ impl Search {
 
     /// Records the result of the trial that [`next`](Self::next) asked for.
     pub(crate) fn tell(&mut self, verdict: Verdict) {
+        if let (Some((rate, _)), Verdict::Broke) = (self.next(), verdict) {
+            self.missed.push(rate);
+        }
         match self.stage {
             Stage::Search(rate, kind) => self.add_searching_trial(rate, kind, verdict),
             Stage::Confirm(confirmation) => self.add_confirming_trial(confirmation, verdict),
@@ -244,6 +266,11 @@ impl Search {
             }
             Stage::Confirm(_) => None,
         };
+        if let Stage::Done(Some(confirmed)) = self.stage
+            && self.has_missed_just_above(confirmed)
+        {
+            return (highest, CapacityLimit::Slo);
+        }
         if self.hurried || !matches!(self.stage, Stage::Done(_)) {
             return (highest, CapacityLimit::Time);
         }
@@ -255,6 +282,15 @@ impl Search {
         (highest, limit)
     }
 
+    /// Whether the subject missed within the precision above `rate`, and held at nothing higher. That locates the limit,
+    /// also if the time ran out or trials in between were unclear.
+    fn has_missed_just_above(&self, rate: f64) -> bool {
+        let highest_held = self.good.unwrap_or(rate).max(rate);
+        self.missed
+            .iter()
+            .any(|missed| *missed > highest_held && *missed <= rate * (1.0 + self.bounds.precision))
+    }
+
     /// The 95 % interval of the limit; `None` until one trial has held and one has failed.
     pub(crate) fn interval95(&self) -> Option<[f64; 2]> {
         if self.good.is_some() && self.bad.is_some() { Some(self.limit.interval95()) } else { None }
@@ -262,7 +298,7 @@ impl Search {
 
     /// What follows a trial of the search: a higher rate until one fails, a lower one until one holds, and then bisection
     /// until the limit is known well enough.
-    fn next_stage(&self) -> Stage {
+    fn next_stage(&mut self) -> Stage {
         let Bounds { to_per_s, growth, precision, .. } = self.bounds;
         match (self.good, self.bad.map(|(rate, _)| rate)) {
             (Some(good), None) if good >= to_per_s => confirm(good),
@@ -278,13 +314,26 @@ impl Search {
             (Some(good), Some(_)) => {
                 let [low, high] = self.limit.interval95();
                 if high / low <= 1.0 + precision || self.bisections >= BISECTIONS_MAX {
-                    return confirm(self.safe_rate());
+                    return self.after_bisection();
                 }
                 // A single miss may be a disturbance, so the estimate can lie far above it. Such a load could harm a service.
                 Stage::Search(self.quantile(0.5).min(round_rate(good * growth)), ProbeKind::Bisection)
             }
             (None, None) => unreachable!("a trial was recorded"),
         }
+    }
+
+    /// Bisection stays at the first rates that do not hold. If their trials were unclear, one at the end of the precision may
+    /// still show that the subject is the limit. Otherwise the confirmation follows.
+    fn after_bisection(&mut self) -> Stage {
+        let rate = self.safe_rate();
+        let is_unclear = matches!(self.bad, Some((_, Verdict::HarnessLimited)));
+        if is_unclear && !self.has_tried_above && !self.has_missed_just_above(rate) {
+            self.has_tried_above = true;
+            let above = round_rate(rate * (1.0 + self.bounds.precision * ABOVE_SHARE));
+            return Stage::Search(above.min(self.bounds.to_per_s), ProbeKind::Bisection);
+        }
+        confirm(rate)
     }
 
     /// A rate just below the estimated limit.
@@ -411,6 +460,38 @@ mod tests {
         let (search, _) =
             run(BOUNDS, |rate, _| if rate <= 50_000.0 { Verdict::Held } else { Verdict::HarnessLimited });
         assert_eq!(search.found().1, CapacityLimit::Harness);
+    }
+
+    #[test]
+    fn unclear_trials_make_a_rate_a_lower_bound_only_if_no_close_rate_missed() {
+        let limit_if_unclear_up_to = |unclear: f64| {
+            let (search, _) = run(BOUNDS, |rate, _| match rate {
+                ..=11_000.0 => Verdict::Held,
+                _ if rate <= unclear => Verdict::HarnessLimited,
+                _ => Verdict::Broke,
+            });
+            search.found().1
+        };
+        assert_eq!(limit_if_unclear_up_to(11_200.0), CapacityLimit::Slo);
+        assert_eq!(limit_if_unclear_up_to(13_000.0), CapacityLimit::Harness);
+    }
+
+    #[test]
+    fn a_search_between_two_rates_stays_between_them() {
+        for capacity in [150.0, 151.0, 171.0, 199.0] {
+            let mut search = Search::between(Bounds { from_per_s: 150.0, to_per_s: 200.0, ..BOUNDS });
+            let mut trials = 0;
+            while let Some((rate, kind)) = search.next() {
+                trials += 1;
+                assert!(
+                    (150.0..=200.0).contains(&rate) && trials <= 15,
+                    "{capacity}: {rate}, trial {trials}"
+                );
+                search.tell(up_to(capacity)(rate, kind));
+            }
+            let found = search.found().0.unwrap();
+            assert!((capacity / 1.05..=capacity).contains(&found), "{found} for {capacity}");
+        }
     }
 
     #[test]

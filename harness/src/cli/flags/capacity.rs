@@ -55,9 +55,6 @@ pub(super) struct SearchFlags {
     /// Factor by which the rate grows while the objective is met
     #[arg(long, value_name = "FACTOR", default_value = "2")]
     growth: Option<f64>,
-    /// How precisely to locate the limit
-    #[arg(long, value_name = "PERCENT", default_value = "5")]
-    precision: Option<f64>,
     /// Length of a trial's measured phase; extended at low rates, so that there are samples beyond the objective's
     /// percentile [default: 3s; for a service 10s, or 20s if only its commits show its progress]
     #[arg(long, value_name = "SPAN", conflicts_with = "duration")]
@@ -72,7 +69,6 @@ impl SearchFlags {
         set(&mut search.from, self.from);
         set_value(&mut search.to, self.to);
         set_value(&mut search.growth, self.growth);
-        set_value(&mut search.precision, self.precision);
         set(&mut search.step, self.step);
         set_value(&mut search.limit, self.limit);
     }

@@ -56,6 +56,10 @@ pub(crate) struct RunFlags {
     /// How servers may be started
     #[arg(long, value_enum, default_value = "auto")]
     via: Option<ViaArg>,
+    /// How precisely to locate the highest rate [default: 5 for `capacity` and for a service. Otherwise 20 for the headroom,
+    /// and a curve ends at one of its steps]
+    #[arg(long, value_name = "PERCENT")]
+    precision: Option<f64>,
     #[command(flatten)]
     place: ServerFlags,
     /// Seed for payloads, keys, arrivals and trial order
@@ -101,6 +105,7 @@ impl Recorded<RunFlags> {
         set(&mut request.load.upgrade_to, flags.upgrade_to);
 
         set(&mut request.question.hold, flags.hold);
+        set(&mut request.question.precision, flags.precision);
         if flags.curve || flags.no_curve {
             request.question.curve = Some(flags.curve);
         }

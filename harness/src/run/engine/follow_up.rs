@@ -25,9 +25,9 @@ use crate::run::experiment::{CapacityTask, Point, Task};
 /// often a little too high.
 const CAPACITY_SHARES: [f64; 4] = [1.0, 0.8, 0.5, 0.25];
 
-/// The shares of a curve's highest sustained rate at which holds run. Each result is rounded down to a rate of the
+/// The shares of a curve's highest sustained rate at which further holds run. Each result is rounded down to a rate of the
 /// ladder, so 0.99 gives the next lower rate.
-const CURVE_SHARES: [f64; 3] = [1.0, 0.99, 0.5];
+const CURVE_SHARES: [f64; 2] = [0.99, 0.5];
 
 /// Runs the search for headroom and the holds that the point asks for. If the run `is_over`, it runs nothing, and only
 /// records that the planned holds are missing.
@@ -282,7 +282,7 @@ fn rates_of_capacity(highest_per_s: f64) -> Vec<f64> {
 /// ladder, and about half of the first. The list is empty if the subject kept up with no rate.
 fn rates_of_curve(measured: &Curve) -> Vec<f64> {
     let Some(kept) = measured.last_kept() else { return Vec::new() };
-    let mut rates_per_s = Vec::new();
+    let mut rates_per_s = vec![kept.offered_per_s];
     for share in CURVE_SHARES {
         if let Some(rung) = curve::ladder().rfind(|rung| rung.per_s <= share * kept.offered_per_s) {
             rates_per_s.push(rung.per_s);

@@ -18,7 +18,7 @@ use super::probe::{CapacityTask, per_second};
 use super::question::{QuestionOptions, check_metrics};
 use super::usage::{Remarks, Usage};
 use super::{folder_profile, systems};
-use crate::capacity::Bounds;
+use crate::capacity::{Bounds, PRECISION_PERCENT};
 
 /// The trials that confirm a rate, unless `--trials` gives their number.
 const CONFIRMATIONS: u32 = 3;
@@ -33,8 +33,6 @@ pub(crate) struct SearchOptions {
     pub(crate) from: Option<Rate>,
     pub(crate) to: Rate,
     pub(crate) growth: f64,
-    /// In percent.
-    pub(crate) precision: f64,
     pub(crate) step: Option<Span>,
     pub(crate) limit: Span,
 }
@@ -45,7 +43,6 @@ impl Default for SearchOptions {
             from: None,
             to: "2M/s".parse().expect("a rate"),
             growth: 2.0,
-            precision: 5.0,
             step: None,
             limit: Span(Duration::from_secs(15 * 60)),
         }
@@ -61,7 +58,7 @@ impl SearchOptions {
         load: &LoadOptions,
         has_own_faults: bool,
     ) -> Result<(), Usage> {
-        let Self { from, to, growth, precision, limit, .. } = *self;
+        let Self { from, to, growth, .. } = *self;
         let step = self.given_step(load).unwrap_or(STEP);
         Usage::check(|names| {
             let problem = if question.slo.is_empty() {
@@ -78,12 +75,8 @@ impl SearchOptions {
                 format!("{} must not be over {}: the search would begin at {from}", names.from, names.to)
             } else if !(1.1..=100.0).contains(&growth) {
                 "--growth must be 1.1 to 100".to_owned()
-            } else if !(0.5..=50.0).contains(&precision) {
-                "--precision must be 0.5 to 50 (percent)".to_owned()
             } else if step.0.as_millis() < 100 || step.0.as_secs() > 3_600 {
                 "--step must be 100ms to 1h".to_owned()
-            } else if limit < step {
-                "--limit must be at least one --step".to_owned()
             } else {
                 return None;
             };
@@ -111,7 +104,7 @@ impl SearchOptions {
     /// `name` is the profile's name if the user gave one.
     pub(super) fn draft(
         &self,
-        mut slo: Vec<Slo>,
+        question: &mut QuestionOptions,
         backends: &[BackendName],
         name: Option<&str>,
         profile: Profile,
@@ -125,6 +118,12 @@ impl SearchOptions {
         };
         let from = self.first_rate(&profile, &subjects);
         let step = self.given_step(load).or(check_length_of_services(&subjects).map(Span)).unwrap_or(STEP);
+        if self.limit < step {
+            return Err(Usage::new(format!("--limit must be at least one --step, which is {step}")));
+        }
+        let precision = question.precision.unwrap_or(PRECISION_PERCENT);
+        // The objective moves into the search, so that it does not also ask for a verdict or for headroom.
+        let mut slo = std::mem::take(&mut question.slo);
         // Where nothing consumes, a bare percentile like `p99` is made to mean the response time.
         systems::fit_objective(&mut slo, &subjects, load.value("groups").unwrap_or(profile.workload.groups));
 
@@ -133,22 +132,30 @@ impl SearchOptions {
             start += &flag("slo", &condition.to_string());
         }
         start += &backends_flag(backends);
+        start += &format!(" --precision {precision}");
         Ok(Draft {
             compared: "capacity",
             subjects,
             profile,
-            task: Task::Capacity(self.task(slo, from, step, load)),
+            task: Task::Capacity(self.task(slo, from, step, precision, load)),
             command: start.clone() + &self.words(name, from, step, load),
             folder_command: start + &self.words(Some(folder_profile::FILE), from, step, load),
         })
     }
 
-    fn task(&self, slo: Vec<Slo>, from: Rate, step: Span, load: &LoadOptions) -> CapacityTask {
+    fn task(
+        &self,
+        slo: Vec<Slo>,
+        from: Rate,
+        step: Span,
+        precision: f64,
+        load: &LoadOptions,
+    ) -> CapacityTask {
         let bounds = Bounds {
             from_per_s: from.get(),
             to_per_s: self.to.get(),
             growth: self.growth,
-            precision: self.precision / 100.0,
+            precision: precision / 100.0,
             // `--trials auto` does not parse as a number, so it gets the default too.
             confirmations: load.value("trials").unwrap_or(CONFIRMATIONS),
         };
@@ -158,9 +165,8 @@ impl SearchOptions {
     /// Returns the search's flags for a command that repeats it. Defaults are spelled out, since a later release may
     /// change them.
     fn words(&self, profile: Option<&str>, from: Rate, step: Span, load: &LoadOptions) -> String {
-        let Self { to, growth, precision, limit, .. } = self;
-        let mut words =
-            format!(" --from {from} --to {to} --growth {growth} --precision {precision} --limit {limit}");
+        let Self { to, growth, limit, .. } = self;
+        let mut words = format!(" --from {from} --to {to} --growth {growth} --limit {limit}");
         if let Some(profile) = profile {
             words += &flag("profile", profile);
         }

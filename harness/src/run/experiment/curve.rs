@@ -73,6 +73,8 @@ pub(crate) struct CurveTask {
     pub(crate) first_per_s: f64,
     /// The length of a step at a high rate.
     step: Duration,
+    /// The share within which a search locates the curve's end. Without one, it ends at a rate of the ladder.
+    pub(crate) precision: Option<f64>,
 }
 
 impl CurveTask {
@@ -96,13 +98,17 @@ impl CurveTask {
             None => Duration::ZERO,
         };
         let step = time_for_a_message.saturating_mul(STEP_TURNS_MIN).clamp(STEP_MIN, STEP_MAX);
-        Some(Self { first_per_s: first_rate_per_s(profile, &phase), phase, step })
+        Some(Self { first_per_s: first_rate_per_s(profile, &phase), phase, step, precision: None })
     }
 
     /// Makes the steps long enough to show whether the services among `subjects` keep up.
     pub(super) fn fit_to_services(mut self, subjects: &[SubjectRequest]) -> Self {
         self.step = self.step.max(step_of_services(subjects).unwrap_or_default());
         self
+    }
+
+    pub(super) fn with_precision(self, precision: Option<f64>) -> Self {
+        Self { precision, ..self }
     }
 
     /// The phase that `--hold` prolongs.
@@ -149,7 +155,11 @@ impl CurveTask {
 
     /// Returns the profile of a check: a single step at this rate, at least `CHECK_LENGTH` long.
     pub(crate) fn check(&self, base: &Profile, per_s: f64) -> Profile {
-        Self { step: self.step.max(CHECK_LENGTH), ..self.clone() }.climb(base, &[per_s])
+        Self { step: self.check_length(), ..self.clone() }.climb(base, &[per_s])
+    }
+
+    pub(super) fn check_length(&self) -> Duration {
+        self.step.max(CHECK_LENGTH)
     }
 
     /// Returns the profile of a climb: a warm-up, then one step for each of `rates_per_s`, which must not be empty.
@@ -160,7 +170,8 @@ impl CurveTask {
         let like = profile.phases.pop().expect("it has the phase itself");
         for per_s in rates_per_s {
             profile.phases.push(Phase {
-                name: format!("{PHASE}-{per_s}"),
+                // A name cannot have a dot, and only a check has a rate that is not whole.
+                name: format!("{PHASE}-{per_s:.0}"),
                 rate: Some(RateShape::Constant(Rate::per_second(*per_s))),
                 duration: Span(self.step_at(*per_s)),
                 ..like.clone()

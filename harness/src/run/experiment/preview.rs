@@ -22,6 +22,8 @@ use crate::run::testbed::warm_up::WarmUpPlan;
 const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 /// A subject's curve takes about as long as this many steps, with the checks of its highest rate.
 const USUAL_STEPS: usize = 42;
+/// The trials in which a search locates the end of a curve.
+const USUAL_PROBES: usize = 12;
 
 /// Returns the text that `--dry-run` prints: for each point, its trials and the stages that follow them.
 pub(crate) fn plan(experiment: &Experiment) -> String {
@@ -73,6 +75,10 @@ fn plan_of_later_stages(point: &Point) -> Vec<String> {
         lines.push(format!(
             "A curve: each system gets rising rates from {first} on, for {step} each, until it falls behind."
         ));
+        if let Some(precision) = curve.precision {
+            let length = Span(curve.check_length());
+            lines.push(format!("Trials of {length} then locate its end within {:.1} %.", precision * 100.0));
+        }
     }
     if let Some(search) = &point.headroom {
         lines.push(format!("Then a search for headroom, up to {}.", highest(search)));
@@ -238,8 +244,12 @@ fn connecting_time(point: &Point) -> Duration {
 
 /// Estimates how long the curves of all the point's subjects take; zero without a curve.
 fn curve_length(point: &Point) -> Duration {
-    let step = point.curve.as_ref().map_or(Duration::ZERO, |curve| curve.step_at(curve.first_per_s));
-    times(step, USUAL_STEPS * able(point).len())
+    let Some(curve) = &point.curve else { return Duration::ZERO };
+    let mut length = times(curve.step_at(curve.first_per_s), USUAL_STEPS);
+    if curve.precision.is_some() {
+        length += times(curve.check_length() + TRIAL_OVERHEAD, USUAL_PROBES);
+    }
+    times(length, able(point).len())
 }
 
 /// One part of a run's time.

@@ -17,10 +17,11 @@ use super::probe::{CapacityTask, hold_profile};
 use super::servers::Sources;
 use super::usage::{Remarks, Usage};
 use super::workers::{constant_rate, highest_limit_per_s};
-use crate::capacity::{Bounds, round_rate};
+use crate::capacity::{Bounds, PRECISION_PERCENT, round_rate};
 
 const HEADROOM_DEFAULT: f64 = 10.0;
-/// The search for one subject's headroom may take as long as this many of its trials.
+const HEADROOM_PRECISION: f64 = 0.2;
+/// The search for one subject's headroom may take as long as this many of its trials, or twice that for a finer precision.
 const HEADROOM_TRIALS: u32 = 16;
 const HEADROOM_STEP_MAX: Duration = Duration::from_secs(60);
 /// Starting a trial's process, and creating and removing its queue.
@@ -36,6 +37,8 @@ pub(crate) struct QuestionOptions {
     pub(crate) headroom: Option<f64>,
     pub(crate) hold: Option<Span>,
     pub(crate) curve: Option<bool>,
+    /// In percent.
+    pub(crate) precision: Option<f64>,
 }
 
 impl QuestionOptions {
@@ -81,12 +84,25 @@ impl Questions<'_> {
             }
         }
         if self.wants_curve(point)? {
-            point.curve =
-                CurveTask::for_profile(&point.profile).map(|curve| curve.fit_to_services(&point.subjects));
+            let curve = CurveTask::for_profile(&point.profile);
+            let precision = self.precision(point);
+            point.curve = curve.map(|curve| curve.fit_to_services(&point.subjects).with_precision(precision));
         }
         point.holds = self.holds(point)?;
         point.headroom = self.headroom(point, remarks)?;
+        let searches = !self.task.is_rounds() || point.curve.is_some() || point.headroom.is_some();
+        if self.options.precision.is_some() && !searches {
+            return Err(Usage::new("--precision has no effect without --curve or --headroom"));
+        }
         Ok(())
+    }
+
+    /// The share within which a curve and the headroom locate the highest rate. `None` leaves it to each of them. A service
+    /// gets that of `capacity`, so that all three agree on it.
+    fn precision(&self, point: &Point) -> Option<f64> {
+        let has_service = point.subjects.iter().any(|subject| subject.backend.is_service());
+        let percent = self.options.precision.or(has_service.then_some(PRECISION_PERCENT))?;
+        Some(percent / 100.0)
     }
 
     /// Whether the point gets a curve. Without a flag for that, it does only in a default comparison in which the user
@@ -194,13 +210,15 @@ impl Questions<'_> {
             from_per_s: (rate_per_s * 2.0).clamp(1.0, to_per_s),
             to_per_s,
             growth: 2.0,
-            precision: 0.2,
+            precision: self.precision(point).unwrap_or(HEADROOM_PRECISION),
             // A soak test confirms a rate better than more short trials do.
             confirmations: if point.holds.is_empty() { point.profile.trials.min(3) } else { 1 },
         };
         let least = check_length_of_services(&point.subjects).unwrap_or_default();
         let step = phase.duration.0.clamp(least, HEADROOM_STEP_MAX);
-        let time_limit = (step + TRIAL_OVERHEAD) * HEADROOM_TRIALS;
+        let trials =
+            if bounds.precision < HEADROOM_PRECISION { 2 * HEADROOM_TRIALS } else { HEADROOM_TRIALS };
+        let time_limit = (step + TRIAL_OVERHEAD) * trials;
         Ok(Some(CapacityTask { slo: self.options.slo.clone(), bounds, step, time_limit }))
     }
 

@@ -23,6 +23,7 @@ const OUTSIDE_THE_PROFILE: &[&str] = &[
     "slo",
     "headroom",
     "curve",
+    "precision",
     "allow-harm",
     "allow-programs",
     "seed",
@@ -70,8 +71,9 @@ pub(super) fn settled_flags(request: &Request, draft: &Draft, has_curve: bool) -
         flags.add("curve", []);
     }
     if !draft.task.is_rounds() {
-        // A capacity search adds `--trials` to its command itself, and has no budget.
+        // A capacity search adds `--trials` and `--precision` to its command itself, and has no budget.
         flags.remove("trials");
+        flags.remove("precision");
         flags.remove("budget");
     } else if !flags.has("trials") && question.slo.is_empty() {
         // The trials are spelled out only without an objective, whose soak test `--trials` would turn off.

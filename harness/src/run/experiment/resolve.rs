@@ -145,7 +145,7 @@ impl Request {
         Usage::check(|names| {
             let problem = if self.kind != Kind::Capacity && self.search != SearchOptions::default() {
                 format!(
-                    "{}, {}, --growth, --precision, --step and --limit are for a capacity search",
+                    "{}, {}, --growth, --step and --limit are for a capacity search",
                     names.from, names.to
                 )
             } else if self.kind != Kind::Pipeline && self.pipeline != PipelineOptions::default() {
@@ -154,6 +154,8 @@ impl Request {
                 format!("--upgrade-to cannot be combined with {}; a profile can have both", names.faults)
             } else if self.question.headroom.is_some() && self.question.slo.is_empty() {
                 format!("--headroom needs an objective: give {}", names.slo)
+            } else if self.question.precision.is_some_and(|percent| !(0.5..=50.0).contains(&percent)) {
+                "--precision must be 0.5 to 50 (percent)".to_owned()
             } else if self.pipeline.soak.is_some() && has_own_load {
                 format!("--soak cannot be combined with {} or {}", names.profile, names.duration)
             } else {
@@ -226,9 +228,7 @@ impl Request {
                     capacity::refuse_what_a_search_leaves_out(&profile)?;
                 }
                 capacity::leave_out_timeline(&mut profile, remarks);
-                // The objective moves into the search, so that it does not also ask for a verdict or for headroom.
-                let slo = std::mem::take(&mut self.question.slo);
-                self.search.draft(slo, backends, named, profile, load, durability)?
+                self.search.draft(&mut self.question, backends, named, profile, load, durability)?
             }
         })
     }

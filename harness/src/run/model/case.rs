@@ -41,6 +41,8 @@ pub(super) enum Mode {
     Capacity,
     /// A comparison with `--curve`. Only chosen cases have it.
     Curve,
+    /// The same with `--precision 5`.
+    PreciseCurve,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,7 +179,7 @@ impl Truth {
 impl Case {
     pub(super) fn draw(seed: u64) -> Self {
         use Load::{Burst, Closed, Join, Outage, Steady, Steps};
-        use Mode::{Capacity, Comparison, Curve, Headroom, Objective, Sweep, SweptObjective};
+        use Mode::{Capacity, Comparison, Curve, Headroom, Objective, PreciseCurve, Sweep, SweptObjective};
         let dice = &mut Pcg64::seed_from_u64(seed);
         let mode = pick(
             dice,
@@ -198,7 +200,7 @@ impl Case {
             Comparison => pick(dice, &[Steady, Outage, Closed]),
             Objective => pick(dice, &[Steady, Burst, Steps, Join, Outage]),
             Headroom => pick(dice, &[Steady, Steady, Burst, Join]),
-            Sweep | SweptObjective | Capacity | Curve => Steady,
+            Sweep | SweptObjective | Capacity | Curve | PreciseCurve => Steady,
         };
         let against_baseline = match (mode, load) {
             (Sweep | SweptObjective, _) => Gate::NoneLost,
@@ -324,7 +326,7 @@ impl Case {
     }
 
     pub(super) fn is_judged(&self) -> bool {
-        !matches!(self.mode, Mode::Comparison | Mode::Sweep | Mode::Curve)
+        !matches!(self.mode, Mode::Comparison | Mode::Sweep | Mode::Curve | Mode::PreciseCurve)
     }
 
     pub(super) fn has_hold(&self) -> bool {
@@ -388,6 +390,7 @@ impl Case {
         let command = match self.mode {
             Mode::Comparison | Mode::Headroom => "compare queues",
             Mode::Curve => "compare queues --curve",
+            Mode::PreciseCurve => "compare queues --curve --precision 5",
             Mode::Objective => "compare queues --headroom 1",
             Mode::Sweep | Mode::SweptObjective => "compare queues --sweep rate=200/s,400/s",
             Mode::Capacity => "capacity --from 400/s --growth 4 --precision 20",

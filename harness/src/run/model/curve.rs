@@ -59,6 +59,36 @@ fn a_curve_ends_within_one_step_below_the_capacity() {
 }
 
 #[test]
+fn a_search_locates_the_end_of_a_curve_within_its_precision() {
+    for capacity_per_s in [45.0, 171.0, 1_010.0, 6_900.0] {
+        let truth = Truth { capacity_per_s, ..SOUND };
+        let played = Played::from_case(&Case { mode: Mode::PreciseCurve, ..case(&[truth]) }, true);
+        let curve = curve(&played, 0);
+        let [kept, behind] = [0, 1].map(|at| curve["falls_behind_between_per_s"][at].as_f64().unwrap());
+        assert!((kept / capacity_per_s - 1.0).abs() < 0.05 && capacity_per_s < behind, "{curve}");
+        assert!(
+            curve["kept_up_to_per_s"] == kept && curve["kept_up_for_s"].as_f64() >= Some(10.0),
+            "{curve}"
+        );
+    }
+}
+
+#[test]
+fn a_search_names_no_winner_within_a_step_of_the_ladder_and_its_rate_gets_the_soak_test() {
+    let headline = |capacity_per_s| {
+        let subjects =
+            [Truth { capacity_per_s: 1_100.0, ..SOUND }, Truth { name: "nats", capacity_per_s, ..SOUND }];
+        let case = Case { mode: Mode::PreciseCurve, hold: Some("60s"), ..case(&subjects) };
+        let played = Played::from_case(&case, false);
+        let curve = curve(&played, 0);
+        assert!(curve["held_per_s"] == curve["kept_up_to_per_s"] && curve["held_per_s"] != 1e3, "{curve}");
+        answer(&played.report.run).headline
+    };
+    assert!(!headline(1_250.0).contains("nats carries the most"), "{}", headline(1_250.0));
+    assert!(headline(1_900.0).contains("nats carries the most"), "{}", headline(1_900.0));
+}
+
+#[test]
 fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_strongest() {
     let quick = Truth { name: "nats", capacity_per_s: 3_500.0, ..SOUND };
     let strong = Truth { name: "kafka", capacity_per_s: 60_000.0, round_trip_ms: 4.0, ..SOUND };

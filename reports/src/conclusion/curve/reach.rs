@@ -5,6 +5,9 @@ use queuebench_model::TRIALS_MIN;
 use super::SubjectCurve;
 use crate::conclusion::is_mostly_our_delay;
 
+/// The smallest step of the ladder. A search has finer ones than two runs of one subject differ by.
+const STEP_MIN: f64 = 1.25;
+
 /// The end of a curve. A hold takes the place of the shorter trials.
 pub(crate) struct Reach<'c> {
     pub(crate) name: &'c str,
@@ -18,6 +21,7 @@ pub(crate) struct Reach<'c> {
     /// Those at the highest rate that it kept up with in short trials.
     pub(crate) trials: usize,
     has_raised_limit: bool,
+    is_searched: bool,
 }
 
 impl<'c> Reach<'c> {
@@ -40,6 +44,7 @@ impl<'c> Reach<'c> {
             }
             .filter(|(us, _)| *us > 0.0),
             has_raised_limit: subject.has_raised_limit,
+            is_searched: subject.curve.is_searched,
             held_s: subject.holds.last().map(|hold| hold.length_s),
             trials: kept.map_or(0, |point| point.trials),
         }
@@ -55,7 +60,8 @@ impl<'c> Reach<'c> {
     /// Two runs of one subject often end a step apart. So it must have kept up, in three trials, with a rate above the one
     /// at which the other fell behind.
     pub(crate) fn beats(&self, other: &Self) -> bool {
-        let is_above = other.behind_per_s.zip(self.per_s).is_some_and(|(end, own)| end < own);
+        let Some((end, own)) = other.behind_per_s.zip(self.per_s) else { return false };
+        let is_above = if self.is_searched || other.is_searched { end * STEP_MIN <= own } else { end < own };
         is_above && self.trials >= TRIALS_MIN && (other.has_raised_limit || !self.has_raised_limit)
     }
 }

@@ -11,6 +11,8 @@ pub struct Curve {
     pub points: Vec<CurvePoint>,
     /// Whether the check next above the highest kept rate was not decided, so that the subject may carry more.
     has_open_check: bool,
+    /// Whether a search has moved its end off the ladder.
+    pub(crate) is_searched: bool,
 }
 
 /// All trials of one rate.
@@ -30,12 +32,39 @@ impl Curve {
         let mut steps = steps.to_vec();
         steps.sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
         let by_rate = steps.chunk_by(|a, b| a.offered_per_s == b.offered_per_s);
-        Self { points: by_rate.map(CurvePoint::from_steps).collect(), has_open_check: false }
+        Self { points: by_rate.map(CurvePoint::from_steps).collect(), ..Self::default() }
     }
 
     /// The curve that a run reports.
     pub fn reported(record: &CurveRecord) -> Self {
-        Self::from_steps(&record.steps).decided().with_checks(&record.checks).without_tries()
+        let on_ladder = Self::from_steps(&record.steps).decided().with_checks(&record.checks).without_tries();
+        on_ladder.with_search(&record.search)
+    }
+
+    /// Adds two rates of a search: the highest that lasted in most of three trials, and the lowest that was missed above all
+    /// that ever lasted. The others were only tried on the way.
+    fn with_search(mut self, trials: &[RateStep]) -> Self {
+        let Some([lasted_per_s, missed_per_s]) = self.lasted_and_missed_per_s() else { return self };
+        let mut tried = Self::from_steps(trials).points;
+        tried.retain(|point| lasted_per_s < point.offered_per_s && point.offered_per_s < missed_per_s);
+        let confirmed = tried.iter().rfind(|point| point.trials >= TRIALS_MIN && point.kept_up());
+        let ever_kept = tried.iter().rposition(|point| point.kept_trials() > 0);
+        let missed = tried[ever_kept.map_or(0, |at| at + 1)..]
+            .iter()
+            .find(|point| point.verdict() == KeptUp::No && !point.is_beyond_harness());
+
+        // The ladder's end is the last point.
+        let end = self.points.pop();
+        self.has_open_check &= missed.is_none();
+        self.is_searched = confirmed.or(missed).is_some();
+        self.points.extend(confirmed.map(CurvePoint::with_typical_check));
+        self.points.extend(missed.map(CurvePoint::with_typical_check).or(end));
+        self
+    }
+
+    /// The highest rate that lasted in a long trial, and the next one, if the subject itself fell behind there.
+    pub fn lasted_and_missed_per_s(&self) -> Option<[f64; 2]> {
+        Some([self.lasted()?.offered_per_s, self.own_miss()?.offered_per_s])
     }
 
     /// A rate that did not last ends the curve, whatever short trials showed above it. Nor do they count between that rate
@@ -122,9 +151,12 @@ impl Curve {
     /// The same, unless the harness was the limit there, could hardly send the rate below it, or left a rate between
     /// them open. Without an end of its own, a subject's highest kept rate is only a lower bound.
     pub(crate) fn own_end(&self) -> Option<&CurvePoint> {
+        self.own_miss().filter(|_| !self.has_open_check)
+    }
+
+    fn own_miss(&self) -> Option<&CurvePoint> {
         let was_strained = self.lasted().is_some_and(|check| is_mostly_our_delay(&check));
-        self.first_behind()
-            .filter(|point| !was_strained && !self.has_open_check && !point.is_beyond_harness())
+        self.first_behind().filter(|point| !was_strained && !point.is_beyond_harness())
     }
 
     /// Makes the harness the limit of each step that fell behind on a full machine.
@@ -148,6 +180,14 @@ impl CurvePoint {
         let calm_trials = calm.len();
         let steps = if calm_trials >= TRIALS_MIN { calm } else { all.to_vec() };
         Self { offered_per_s: all[0].offered_per_s, trials: all.len(), calm_trials, steps, check: None }
+    }
+
+    /// For a point whose trials are all long. The one with the median p95, of those that agree with its verdict, stands for it.
+    fn with_typical_check(&self) -> Self {
+        let agrees = |step: &RateStep| step.verdict() == self.verdict();
+        let mut agreeing = Vec::from_iter(self.steps.iter().copied().filter(agrees));
+        agreeing.sort_by(|a, b| a.p95_us.total_cmp(&b.p95_us));
+        Self { check: agreeing.get(agreeing.len() / 2).copied(), ..self.clone() }
     }
 
     /// The trials that give its verdict and its figures.
@@ -276,6 +316,25 @@ mod tests {
             ends(&[undecided(20.0)]),
             [Some(20.0), Some(30.0)],
             "the short trials are all that is known"
+        );
+    }
+
+    #[test]
+    fn a_search_moves_the_end_only_to_a_rate_that_lasted_in_most_of_three_trials() {
+        let step = |offered_per_s, kept_up| RateStep { offered_per_s, kept_up, ..RateStep::default() };
+        let end = |trials: &[(f64, bool)]| {
+            let steps = [step(150.0, true), step(200.0, false)].repeat(3);
+            let search = trials.iter().map(|(per_s, kept_up)| step(*per_s, *kept_up)).collect();
+            let record =
+                CurveRecord { steps, checks: vec![step(150.0, true)], search, ..CurveRecord::default() };
+            Curve::reported(&record).lasted_and_missed_per_s().unwrap()
+        };
+        assert_eq!(end(&[(175.0, false), (168.0, true), (168.0, false), (168.0, true)]), [168.0, 175.0]);
+        assert_eq!(end(&[(175.0, false), (168.0, true), (168.0, false), (168.0, false)]), [150.0, 175.0]);
+        assert_eq!(
+            end(&[(160.0, false), (175.0, true)]),
+            [150.0, 200.0],
+            "the miss may have been a disturbance"
         );
     }
 

@@ -10,9 +10,8 @@
 //! 1. The first climbs take the coarse rates of the ladder, and so find where each subject falls behind.
 //! 2. Later climbs add the fine rates around its end. Subjects are ranked at the coarse rates, so a fine rate needs only
 //!    two trials that agree. A rate whose trials do not show whether it was kept is no end, so the climbs go on above it.
-//! 3. At last each subject gets a *check*, which is a longer trial at the highest rate that it kept up with. If it falls
-//!    behind there, it gets checks at lower rates until one lasts. The checks never go up again, so the subject may carry a
-//!    little more than the rate that lasted.
+//! 3. At last each subject gets a *check*, which is a longer trial at the highest rate that it kept up with. Further ones
+//!    may follow (`end`).
 //!
 //! Beside a server, a queue in our own process is only a *yardstick* that shows our own delay. It gets shorter steps, and no
 //! check.
@@ -22,14 +21,17 @@ use std::time::Duration;
 
 use queuebench_harness::profile::Profile;
 use queuebench_harness::units::Span;
-use queuebench_model::{CurveRecord, Phase, RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
+use queuebench_model::{Phase, RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
 use queuebench_reports::conclusion::{Curve, CurvePoint, rate_step};
 use queuebench_reports::run::Run;
 
+use self::end::End;
 use super::{Decision, Keep, Purpose, Rounds, Schedule, Step, TrialOrder};
 use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder, steps_of};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
+
+mod end;
 
 /// Up to this many disturbed trials at a rate are made up for by further trials.
 const DISTURBED_MAX: usize = 2;
@@ -46,13 +48,6 @@ const CLIMBS_MAX: u32 = 150;
 /// After so many whole climbs, a subject only completes the rates that it has. On a noisy machine the ends keep moving,
 /// and each move would add rates for all.
 const SEARCHING_CLIMBS_MAX: u32 = 7;
-/// The most checks of a subject.
-const CHECKS_MAX: usize = 6;
-/// After so many checks that failed, each further one halves the rate.
-const CLOSE_CHECKS_MAX: usize = 4;
-/// A low delivered rate takes the next check down to no less than this share of the failed rate, about two ladder
-/// steps.
-const CHECK_SHARE_MIN: f64 = 0.625;
 /// From this share of the rate that the consumers' workers can finish, a backlog is blamed on them and not on the
 /// subject.
 const WORKERS_BUSY_SHARE: f64 = 0.9;
@@ -92,6 +87,7 @@ struct Climber {
     has_ended: bool,
     /// Whether its latest climb is a check.
     is_checking: bool,
+    end: End,
 }
 
 impl Climbs {
@@ -160,15 +156,15 @@ impl Climbs {
         Some(self.order_climb(index, task.climb(profile, &rates_per_s)))
     }
 
-    /// Returns the next check (a longer trial at one rate) of the benchmark with this index. Returns `None` if a rate
-    /// has lasted, or there is none to try.
+    /// Returns the next check (a longer trial at one rate) of the benchmark with this index. Returns `None` if its end
+    /// is known, or there is no rate to try.
     fn next_check(&mut self, benchmarks: &[Benchmark], record: &Run, index: usize) -> Option<Step> {
         let Benchmark { request, profile, .. } = &benchmarks[index];
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
         if self.climbers[index].has_ended || is_yardstick(subject, record) {
             return None;
         }
-        let per_s = rate_to_check(&subject.curve)?;
+        let per_s = self.climbers[index].end.next_rate(&subject.curve, self.task.precision)?;
         self.climbers[index].is_checking = true;
         Some(self.order_climb(index, self.task.check(profile, per_s)))
     }
@@ -296,7 +292,7 @@ impl Climbs {
         if climber.is_checking
             && let [check] = steps[..]
         {
-            subject.curve.checks.push(check);
+            climber.end.add(check, &mut subject.curve);
             let length = Span(Duration::from_secs_f64(check.length_s.round()));
             return format!("{} for {length}", describe_steps(&steps));
         }
@@ -408,30 +404,6 @@ impl Schedule for Climbs {
 /// Whether the subject is a queue in our own process, in a run that also has a server.
 fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
-}
-
-/// Returns the rate of a subject's next check: first the highest rate that it kept up with, and a lower one after each
-/// check that failed. Returns `None` if it needs no further check.
-fn rate_to_check(record: &CurveRecord) -> Option<f64> {
-    let Some(last) = record.checks.last() else {
-        return Curve::reported(record).last_kept().map(|point| point.offered_per_s);
-    };
-    if last.kept_up || record.checks.len() >= CHECKS_MAX {
-        return None;
-    }
-    // Repeat the first disturbed check, since other work on the machine must not lower a subject's result. Repeat no
-    // more, since the machine may never be calm.
-    if last.disturbed && record.checks.iter().filter(|check| check.disturbed).count() == 1 {
-        return Some(last.offered_per_s);
-    }
-    // The result is rounded down to the ladder, so 0.99 gives the next lower rate. Later checks halve the rate.
-    let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
-    // A subject seldom sustains more than it delivered while it was behind, so go down to that rate. But an overload
-    // can make a server far slower than it is. So the second check skips no rate, and later ones skip few.
-    let share_min = if record.checks.len() == 1 { 1.0 } else { CHECK_SHARE_MIN };
-    let likely_per_s = last.delivered_per_s.max(share_min * last.offered_per_s);
-    let most_per_s = likely_per_s.min(share * last.offered_per_s);
-    ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
 }
 
 /// Returns the phases of a climb up to the last step that the subject kept up with, or none if there is no such step.

@@ -10,6 +10,9 @@ pub struct CurveRecord {
     /// The trials that check the highest kept rate for ten seconds. Their rates fall, and only the last can have kept up.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<RateStep>,
+    /// The trials that locate the end above the check that lasted, in their order. They are as long as a check.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub search: Vec<RateStep>,
     /// The long trials of `--hold`. Their rates fall, and only the last can have kept up.
     pub holds: Vec<RateStep>,
     /// Why the subject got no more steps, if it still lacked some.
