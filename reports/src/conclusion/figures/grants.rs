@@ -83,9 +83,13 @@ impl Grants {
             return false;
         }
         let lost = trial.delivery.lost;
+        // A filter drops a message on purpose, but a dead letter has failed. Without results, the share is that of dead letters.
+        let has_other_failures = trial.has_results()
+            && trial.dead_letters() > 0
+            && !self.allow_count(LedgerCount::DeadLetters, trial.dead_letters());
         let allows = |phase, missing: u64, all: u64| {
             let share = missing as f64 / all.max(1) as f64;
-            self.allow_figure(Metric::MissingShare, phase, share)
+            !has_other_failures && self.allow_figure(Metric::MissingShare, phase, share)
                 || trial.sees_failures() && self.allow_figure(Metric::ErrorShare, phase, share)
         };
         // A gate cannot name a warm-up, a probe or a step of a curve. Those have the share of their whole trial.
@@ -158,20 +162,28 @@ pub(in crate::conclusion) fn judge_all(run: &mut Run) {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_model::{ResultFigures, ServiceFigures};
+    use queuebench_model::{Arrivals, ResultFigures, ServiceFigures};
     use serde_json::json;
 
     use super::*;
 
     /// Whether a service may lack half of the results of its last phase, and none of the others.
     fn is_allowed(gate: &str) -> bool {
+        is_allowed_with_dead_letters(&[gate], None)
+    }
+
+    fn is_allowed_with_dead_letters(gates: &[&str], count: Option<u64>) -> bool {
         let mut run = Run::decode(&crate::sample::raw(1).0);
         let planned = Vec::from_iter(run.measured_phases().iter().map(|name| json!({ "name": name })));
         run.profile = json!({ "phase": planned }).into();
         let subject = &mut run.subjects[0];
         let trial = &mut subject.trials[0];
-        trial.service =
-            Some(ServiceFigures { results: Some(ResultFigures::default()), ..ServiceFigures::default() });
+        let dead_letters = count.map(|ours| Arrivals { ours, ..Arrivals::default() });
+        trial.service = Some(ServiceFigures {
+            results: Some(ResultFigures::default()),
+            dead_letters,
+            ..ServiceFigures::default()
+        });
         for phase in &mut trial.phases {
             phase.end_to_end_us.count = phase.acknowledged();
         }
@@ -180,7 +192,8 @@ mod tests {
         let last = measured.last().unwrap();
         let missing = last.acknowledged() / 2;
         last.end_to_end_us.count -= missing;
-        subject.allowances = vec![gate.replace("FIRST", &first).replace("LAST", &last.name)];
+        subject.allowances =
+            gates.iter().map(|gate| gate.replace("FIRST", &first).replace("LAST", &last.name)).collect();
         trial.delivery.lost = missing;
         judge_all(&mut run);
         !run.subjects[0].trials[0].is_broken()
@@ -193,6 +206,14 @@ mod tests {
         assert!(!is_allowed("*.FIRST.missing_share <= 51%"));
         assert!(!is_allowed("*.*.missing_share <= 49%"));
         assert!(!is_allowed("other.*.missing_share <= 51%"));
+    }
+
+    #[test]
+    fn a_gate_for_a_filter_allows_no_dead_letters() {
+        let filter = "*.*.missing_share <= 51%";
+        assert!(is_allowed_with_dead_letters(&[filter], Some(0)));
+        assert!(!is_allowed_with_dead_letters(&[filter], Some(3)));
+        assert!(is_allowed_with_dead_letters(&[filter, "dead_letters <= 5"], Some(3)));
     }
 
     #[test]

@@ -247,7 +247,7 @@ fn not_allowed(run: &Concluded, subject: &Subject) -> Option<Caveat> {
     let holds = |result: &GateResult| {
         result.holds && result.subject == subject.name && result.metric == Metric::MissingShare.key()
     };
-    let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and soak test. A service that stops giving results still fails.";
+    let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and soak test. A service that stops giving results still fails, and dead letters need a gate on `dead_letters`.";
     (run.about(subject).is_broken() && run.gates().iter().any(|verdict| holds(&verdict.result)))
         .then(|| Caveat::new("Not allowed", text.to_owned()))
 }
