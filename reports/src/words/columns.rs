@@ -55,13 +55,20 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
 
 /// A metric's name above a column of this run.
 pub(crate) fn heading_in(run: &Concluded, metric: Metric) -> String {
-    if metric == Metric::Received { run.kind.terms.delivered.to_owned() } else { run.counted.heading(metric) }
+    match metric {
+        Metric::Received => run.kind.terms.delivered.to_owned(),
+        // A request is not published.
+        _ if run.kind.has_url && metric.is_response_time() => metric.title().into_owned(),
+        _ => run.counted.heading(metric),
+    }
 }
 
 /// The same for a narrow column, with its unit.
 pub(crate) fn short_heading_in(run: &Concluded, metric: Metric, unit: &str) -> String {
     match metric {
-        Metric::Received => with_unit(&heading_in(run, metric), unit),
+        _ if metric == Metric::Received || metric.is_response_time() => {
+            with_unit(&heading_in(run, metric), unit)
+        }
         _ => run.counted.short_heading(metric, unit),
     }
 }

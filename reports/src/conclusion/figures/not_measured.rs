@@ -32,7 +32,7 @@ pub(super) fn not_measured(subject: &Subject, trial: &Trial, phase: &Phase, metr
             "no fault in this phase gives that figure; name the phase of the fault"
         }
         Metric::MissingShare => {
-            "only a service with --results or --dead-letters has that figure; give one, or limit delivery.lost"
+            "only a service with --results or --dead-letters has that figure; give one, or limit *.delivery.lost"
         }
         _ => "this phase has no such figure; name one that has it, or limit another metric",
     })

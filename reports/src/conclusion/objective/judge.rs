@@ -250,7 +250,13 @@ impl Objective {
         if refused > 0 {
             found.push(format!("it did not accept {} of the requests", share(refused)));
         } else if unanswered > 0 {
-            found.push(format!("{} of the requests got no answer", share(unanswered)));
+            // A status like 500 leaves a request's fate unknown too.
+            let got = if SubjectKind::from_subject(subject).has_url {
+                "an error or no answer"
+            } else {
+                "no answer"
+            };
+            found.push(format!("{} of the requests got {got}", share(unanswered)));
         }
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.
         let may_queue = run.rate_varies(phase)

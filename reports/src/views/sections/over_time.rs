@@ -45,6 +45,7 @@ const END_TO_END: [(&str, Figure); 2] = [
     ("publish p95 ms", |window| window.response_p95_us),
     ("end-to-end p95 ms", |window| window.end_to_end_p95_us),
 ];
+const BEHIND_URL: [(&str, Figure); 2] = [("response p95 ms", END_TO_END[0].1), END_TO_END[1]];
 const CORES: [(&str, Figure); 2] = [
     ("system, cores", |window| window.subject_cpu_cores),
     ("queuebench, cores", |window| window.harness_cpu_cores),
@@ -84,11 +85,14 @@ impl Sections<'_> {
 
     pub(super) fn over_time(&self) -> Option<Section> {
         let shown = self.shown_trials();
-        let (columns, what, lines): (&[(&str, Figure)], _, _) = if self.is_end_to_end() {
-            (&END_TO_END, "latency over time", "End-to-end p95, and lighter the p95 of publish latency")
-        } else {
-            (&LATENCIES, "response time over time", "Response time p50, p95 and p99, light to strong")
-        };
+        let (columns, what, lines): (&[(&str, Figure)], _, _) =
+            if self.is_end_to_end() && self.run.kind.has_url {
+                (&BEHIND_URL, "latency over time", "End-to-end p95, and lighter the p95 of the response time")
+            } else if self.is_end_to_end() {
+                (&END_TO_END, "latency over time", "End-to-end p95, and lighter the p95 of publish latency")
+            } else {
+                (&LATENCIES, "response time over time", "Response time p50, p95 and p99, light to strong")
+            };
         let theme = Theme {
             id: "time",
             what,

@@ -9,7 +9,7 @@ use crate::{
     record::ComparisonVerdict,
     text::{and, capitalized, ratio},
     views::palette::Palette,
-    words::columns::answer_columns,
+    words::columns::{answer_columns, heading_in},
 };
 
 /// Pairs of subjects against each other.
@@ -53,7 +53,7 @@ pub(crate) fn pairs(run: &Concluded, palette: &Palette) -> Pairs {
     let heads = columns
         .iter()
         .map(|(metric, phase)| Heading {
-            title: capitalized(&run.counted.heading(*metric)),
+            title: capitalized(&heading_in(run, *metric)),
             unit: match metric {
                 Metric::CpuPerMessage => "whole trial".to_owned(),
                 _ => short_load(run, phase),
