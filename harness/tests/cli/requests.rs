@@ -127,7 +127,9 @@ fn each_status_has_its_outcome_and_no_request_goes_out_twice() {
         json!({ "202": 25, "307": 5, "409": 5, "503": 10 })
     );
     assert_eq!(shop.requests.lock().unwrap().len(), 50);
-    assert!(page(shop.dir.path()).contains("5 with status 409, 10 with status 503, 5 timed out"));
+    let page = page(shop.dir.path());
+    assert!(page.contains("5 with status 409, 10 with status 503, 5 timed out"));
+    assert!(!page.to_lowercase().contains("publish latency"));
 }
 
 #[test]
@@ -156,6 +158,22 @@ fn a_request_has_what_the_flags_say_and_no_file_has_its_token() {
     let repeated = ["run", "reports/runs/latest/profile.toml", "--dry-run"];
     let shown = text(&command(shop.dir.path(), &repeated).output().unwrap().stdout);
     assert!(shown.contains(&format!("would go to PUT {url}.")), "{shown}");
+}
+
+#[test]
+fn a_request_needs_no_body_and_its_run_can_be_repeated() {
+    let shop = Shop::accepting(Duration::ZERO);
+    let run = |line: &str| command(shop.dir.path(), &words(line)).output().unwrap();
+    let load = format!("load --url http://{}/orders/{{{{id}}}} --rate 5/s --duration 1s", shop.address);
+    assert_exit(&run(&format!("{load} --method get")), 0);
+    assert_exit(&run("run reports/runs/latest/profile.toml"), 0);
+    assert_exit(&run(&load), 0);
+    let requests = shop.requests.lock().unwrap();
+    let lengths = [0, 5, 10].map(|at| requests[at].0.headers.get("content-length").cloned());
+    assert_eq!((requests.len(), lengths), (15, [None, None, Some(0.into())]));
+    assert!(
+        requests.iter().all(|(head, body)| body.is_empty() && !head.headers.contains_key("content-type"))
+    );
 }
 
 #[test]

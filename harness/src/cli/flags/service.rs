@@ -41,11 +41,11 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "NAME", requires = "url")]
     auth_header: Option<String>,
     /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of binary files. Text may have {{id}}, {{uuid}},
-    /// {{now}} and {{now_ms}}
-    #[arg(long, value_name = "PATH")]
-    message: PathBuf,
+    /// {{now}} and {{now_ms}}. Without it, a request has no body
+    #[arg(long, value_name = "PATH", required_unless_present = "url")]
+    message: Option<PathBuf>,
     /// Also fill the placeholders in a binary file, and in the files of a folder
-    #[arg(long)]
+    #[arg(long, requires = "message")]
     fill_binary: bool,
     /// The key of each message, or its routing key; it may have placeholders, and a field like {{body.customer_id}}
     #[arg(long, visible_alias = "routing-key", value_name = "TEXT")]

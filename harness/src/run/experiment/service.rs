@@ -141,7 +141,9 @@ impl ServiceOptions {
             command += &setting.flag_words();
         }
         let MessageSource { path, key, headers, fill_binary } = self.message.masked(secrets::HIDDEN);
-        command += &flag("message", &path.display().to_string());
+        if let Some(path) = path {
+            command += &flag("message", &path.display().to_string());
+        }
         if let Some(key) = key {
             command += &flag("key", &key);
         }

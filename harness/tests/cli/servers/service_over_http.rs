@@ -1,19 +1,23 @@
 //! `queuebench load --url` against a service that answers requests, and does their work behind Redis.
 
 use std::process::Output;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use queuebench_pipeline::config::Settings;
+use queuebench_pipeline::embedded;
+use queuebench_pipeline::processor::{Processing, ProcessingError};
+use queuebench_pipeline::wire::DataMessage;
 use queuebench_queue::Durability::ProcessCrash;
-use queuebench_queue::Producer;
 use queuebench_queue::message::Message;
+use queuebench_queue::{AnyQueue, Producer, Queue};
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange};
 use crate::requests::Shop;
-use crate::{assert_exit, assert_fails, record, text, words};
+use crate::{assert_exit, assert_fails, queuebench, record, text, words};
 
 impl Host {
     /// A server that numbers the orders, publishes them to `queue`, and answers `delay` later. It drops each `drops_every`-th.
@@ -93,6 +97,22 @@ fn a_result_that_comes_before_the_response_with_its_id_keeps_its_time() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn an_id_that_is_repeated_or_lies_in_a_long_body_ends_the_load() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let flags = "--results bills --match body.id --id-from body.id";
+    let repeating = Shop::start(None, async |_, _| r#"{"id":"order-0001"}"#.into_response());
+    let run = host.load_shop(&repeating, flags);
+    let said = words(&(text(&run.stdout) + &text(&run.stderr))).join(" ");
+    assert!(!run.status.success() && said.contains("two responses have the same id"), "{said}");
+
+    let long = Shop::start(None, async |number, _| {
+        format!(r#"{{"id":"{number}","text":"{}"}}"#, "a".repeat(1 << 20)).into_response()
+    });
+    assert_fails(&host.load_shop(&long, flags), 2, "only up to 1 MiB");
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_result_from_before_its_request_is_none_and_an_early_dead_letter_is_ours() {
     let host = Host::start("redis", ProcessCrash, "");
     let address = host.server.address().to_owned();
@@ -122,4 +142,68 @@ fn a_result_from_before_its_request_is_none_and_an_early_dead_letter_is_ours() {
     let trial = host.only_trial();
     let dead_letters = &trial["phases"][0]["extra"]["service"]["dead_letters"];
     assert_eq!([&trial["delivery"]["lost"], &dead_letters["ours"]], [2, 1]);
+}
+
+/// Publishes the id of each message as its result, and logs how many milliseconds after its sending that was.
+struct Billing {
+    results: Producer<<AnyQueue as Queue>::Publisher>,
+    work: Duration,
+    drops_every: usize,
+    ages_ms: Arc<Mutex<Vec<f64>>>,
+}
+
+impl Processing for Billing {
+    async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
+        tokio::time::sleep(self.work).await;
+        let sent_ms: f64 = text(&message.payload).parse().expect("a time");
+        let number = {
+            let mut ages_ms = self.ages_ms.lock().expect("no panic");
+            ages_ms.push(UNIX_EPOCH.elapsed().expect("a clock").as_secs_f64() * 1e3 - sent_ms);
+            ages_ms.len()
+        };
+        if number % self.drops_every != 0 {
+            self.results.publish(Message::new(message.id.clone())).await.expect("sent").await;
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn our_pipeline_is_followed_from_its_gateway_to_its_results() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let bills = host.create("bills", &json!({ "trim": false }));
+    std::fs::write(host.dir.path().join("reading.json"), r#"{"source":"meter-7","data":"{{now_ms}}"}"#)
+        .unwrap();
+    for (work_ms, drops_every, exit_code, wanted) in [
+        (0, usize::MAX, 0, "ingest keeps up"),
+        (150, usize::MAX, 3, "ingest does not keep up"),
+        (0, 10, 4, "ingest gave no result for 4 of 40"),
+    ] {
+        let ages_ms = Arc::<Mutex<Vec<f64>>>::default();
+        let results = host.runtime.block_on(Producer::open(&bills, 64)).unwrap();
+        let work = Duration::from_millis(work_ms);
+        let billing = Billing { results, work, drops_every, ages_ms: Arc::clone(&ages_ms) };
+        let mut settings = Settings::default();
+        settings.processor.workers = 1;
+        let pipeline = host.runtime.block_on(embedded::start_processing(settings, billing)).unwrap();
+
+        let line = format!(
+            "load --url http://{}/api/v1/ingest --message reading.json --id-from body.messageId --at redis={} \
+             --results bills --match body --rate 20/s --duration 2s --timeout 3s --drain-deadline 30s --gate kept_up==1",
+            pipeline.gateway.address(),
+            host.address
+        );
+        let run = queuebench(host.dir.path(), &words(&line));
+        host.runtime.block_on(pipeline.shutdown(Duration::from_secs(10))).unwrap();
+        assert_exit(&run, exit_code);
+        let said = words(&text(&run.stdout)).join(" ");
+        assert!(said.contains(wanted), "{said}");
+
+        let mut ages_ms = ages_ms.lock().unwrap();
+        ages_ms.sort_by(f64::total_cmp);
+        let ours_ms = host.only_trial()["phases"][0]["end_to_end_us"]["p50"].as_f64().unwrap() / 1e3;
+        let logged_ms = ages_ms[ages_ms.len() / 2 - 1];
+        assert!((ours_ms - logged_ms).abs() < 250.0, "{ours_ms} ms, and {logged_ms} ms in its log");
+    }
 }

@@ -490,6 +490,10 @@ pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<
     if workload.message.is_none() {
         return Some("a service needs its own messages: give `workload.message` in place of `payload`");
     }
+    let has_body = workload.message.as_ref().is_some_and(|message| message.path.is_some());
+    if !has_body && !request.overrides.contains_key("url") {
+        return Some("only a request to a `url` can do without a body: give `workload.message` a `path`");
+    }
     let is_on_rabbitmq = request.backend.server_kinds().iter().any(|server| server.name() == "rabbitmq");
     if profile.shards > 1 && is_on_rabbitmq && !request.overrides.contains_key("url") {
         return Some(

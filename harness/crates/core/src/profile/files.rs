@@ -195,7 +195,7 @@ impl Profile {
         for workload in self.workloads.values_mut().chain([&mut self.workload]) {
             of_workloads.extend(&mut workload.payload);
             others.extend(workload.trace.as_mut().map(|trace| &mut trace.path));
-            others.extend(workload.message.as_mut().map(|message| &mut message.path));
+            others.extend(workload.message.as_mut().and_then(|message| message.path.as_mut()));
         }
         let of_users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
         for payload in of_phases.into_iter().chain(of_users).chain(of_workloads) {
@@ -226,8 +226,8 @@ impl Profile {
         if let Some(trace) = &self.workload.trace {
             files.push((trace.path.clone(), u64::MAX));
         }
-        if let Some(message) = &self.workload.message {
-            files.push((message.path.clone(), u64::MAX));
+        if let Some(path) = self.workload.message.as_ref().and_then(|message| message.path.clone()) {
+            files.push((path, u64::MAX));
         }
         files
     }

@@ -1,7 +1,7 @@
 //! The key `workload.message`: the messages of a service, which go out as the user gave them.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,8 +41,9 @@ pub(crate) use uuids::{id_of_uuid, uuid_of};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct MessageSource {
-    /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of files.
-    pub path: PathBuf,
+    /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of files. Without it, the messages have no body.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
@@ -70,7 +71,7 @@ impl<'de> Deserialize<'de> for MessageSource {
             }
 
             fn visit_str<E: serde::de::Error>(self, path: &str) -> Result<MessageSource, E> {
-                Ok(MessageSource { path: path.into(), ..MessageSource::default() })
+                Ok(MessageSource { path: Some(path.into()), ..MessageSource::default() })
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<MessageSource, A::Error> {
@@ -198,14 +199,18 @@ impl MessageSource {
     /// # Errors
     /// Names the file that cannot be read, and the line where that is known.
     pub(crate) fn read(&self) -> Result<MessageSet, ProfileError> {
-        self.read_set()
-            .map_err(|error| ProfileError::unreadable(&self.path.display().to_string(), &error.to_string()))
+        let name = self.path.as_deref().unwrap_or(Path::new("a message without a body"));
+        self.read_set(name)
+            .map_err(|error| ProfileError::unreadable(&name.display().to_string(), &error.to_string()))
     }
 
-    fn read_set(&self) -> Result<MessageSet, FileError> {
-        let drafts = Drafts::read(&self.path, self.fill_binary)?;
+    fn read_set(&self, name: &Path) -> Result<MessageSet, FileError> {
+        let drafts = match &self.path {
+            Some(path) => Drafts::read(path, self.fill_binary)?,
+            None => Drafts::NoBody,
+        };
         let common = self.common().map_err(FileError::KeyOrHeader)?;
-        let outline = MessageOutline::from_drafts(&drafts, common, &self.path)?;
+        let outline = MessageOutline::from_drafts(&drafts, common, name)?;
         Ok(MessageSet { drafts, outline: Arc::new(outline) })
     }
 }

@@ -20,7 +20,7 @@ pub struct Workload {
     /// here has the fields `timestamp`, `key` and `payload`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<Payload>,
-    /// In place of `payload` for a service: a path, or `{ path, key, headers, fill_binary }`, as the flags of `load`.
+    /// In place of `payload` for a service: a path, or `{ path, key, headers, fill_binary }`, as the flags of `load`. With `{}`, requests have no body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<MessageSource>,
     /// Default 1. The rate is the total of all topics.

@@ -116,7 +116,8 @@ impl Copies {
 /// Returns the name of a header that is a credential, if `input` is a file of messages that has one.
 fn credential_in(input: &InputFile, profiles: &[&Profile]) -> Option<String> {
     for profile in profiles {
-        if profile.workload.message.as_ref().is_some_and(|message| message.path == input.path) {
+        if profile.workload.message.as_ref().is_some_and(|message| message.path.as_ref() == Some(&input.path))
+        {
             return profile.message_outline().ok()??.credential_in_file();
         }
     }

@@ -236,6 +236,9 @@ impl RequestTemplate {
             ("url", "has a character that a URL cannot have; write a space as %20".to_owned())
         })?;
         let content_type = content_type(&message.payload);
+        // hyper gives an empty body no length, and some servers answer such a POST with 411.
+        let lacks_length =
+            message.payload.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&self.method);
         let mut request = Request::new(Full::new(message.payload));
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = Uri::from(path);
@@ -251,6 +254,9 @@ impl RequestTemplate {
             let value =
                 HeaderValue::from_maybe_shared(value).map_err(|_| refuse("it has a control character"))?;
             headers.try_append(valid, value).map_err(|_| refuse("there are too many"))?;
+        }
+        if lacks_length {
+            headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         if let Some(content_type) = content_type {
             headers.entry(CONTENT_TYPE).or_insert(content_type);

@@ -55,6 +55,8 @@ pub(super) enum Drafts {
     Folder(Vec<Draft>),
     JsonLines(JsonLines),
     Dump(Dump),
+    /// There is no file, as for a GET.
+    NoBody,
 }
 
 impl Drafts {
@@ -72,7 +74,7 @@ impl Drafts {
 
     pub(super) fn len(&self) -> usize {
         match self {
-            Self::Template(_) | Self::Binary(_) => 1,
+            Self::Template(_) | Self::Binary(_) | Self::NoBody => 1,
             Self::Folder(files) => files.len(),
             Self::JsonLines(lines) => lines.len(),
             Self::Dump(dump) => dump.len(),
@@ -85,6 +87,7 @@ impl Drafts {
             Self::Folder(files) => Cow::Borrowed(&files[index]),
             Self::JsonLines(lines) => Cow::Owned(Draft::with_body(lines.get(index))),
             Self::Dump(dump) => Cow::Owned(dump.get(index)),
+            Self::NoBody => Cow::Owned(Draft::default()),
         }
     }
 
@@ -96,6 +99,7 @@ impl Drafts {
             Self::Folder(_) => ("file", "files"),
             Self::JsonLines(_) => ("JSON line", "JSON lines"),
             Self::Dump(_) => ("message of a kcat dump", "messages of a kcat dump"),
+            Self::NoBody => ("request without a body", ""),
         };
         match self.len() {
             1 => format!("one {one}"),
@@ -112,7 +116,7 @@ impl Drafts {
             Self::JsonLines(lines) => surprises::in_first_line(&lines.get(0)),
             Self::Binary(draft) if draft.body.has_placeholders() => None,
             Self::Binary(draft) => surprises::in_binary(draft.body.text()),
-            Self::Folder(_) | Self::Dump(_) => None,
+            Self::Folder(_) | Self::Dump(_) | Self::NoBody => None,
         }
     }
 }

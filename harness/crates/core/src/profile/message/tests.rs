@@ -12,7 +12,7 @@ fn read(name: &str, content: &[u8]) -> Result<MessageSet, String> {
 }
 
 fn source(path: &Path) -> MessageSource {
-    MessageSource { path: path.to_owned(), ..MessageSource::default() }
+    MessageSource { path: Some(path.to_owned()), ..MessageSource::default() }
 }
 
 fn bodies(messages: &MessageSet, count: u64) -> Vec<Bytes> {
@@ -35,7 +35,9 @@ fn a_placeholder_has_one_value_in_a_message_and_another_in_the_next() {
     std::fs::write(&path, "{{uuid}} {{now}}").unwrap();
     let headers = [("at".to_owned(), "{{now}}".to_owned())].into();
     let messages =
-        MessageSource { path, key: Some("{{uuid}}".to_owned()), headers, fill_binary: false }.read().unwrap();
+        MessageSource { path: Some(path), key: Some("{{uuid}}".to_owned()), headers, fill_binary: false }
+            .read()
+            .unwrap();
     let first = messages.example();
     assert_eq!(first.payload, [&first.key[..], b" ", &first.headers[0].1].concat());
     assert_eq!(messages.outline.longest, Size(first.payload.len() as u64));
