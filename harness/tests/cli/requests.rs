@@ -1,6 +1,7 @@
 //! `queuebench load --url` against a server whose every response the test knows. It needs no broker.
 
 use std::collections::HashSet;
+use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::process::Output;
 use std::sync::{Arc, Mutex};
@@ -190,6 +191,26 @@ fn a_slow_response_holds_no_request_back_and_a_bound_that_was_reached_is_ours() 
     assert_eq!(shop.connections(), 2);
     assert_eq!(shop.trial()["phases"][0]["extra"]["bottleneck"]["setting"], "connections");
     assert!(words(&text(&run.stdout)).join(" ").contains("`connections`"), "{}", text(&run.stdout));
+}
+
+#[test]
+fn a_connection_that_the_server_has_closed_costs_no_request() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/orders", listener.local_addr().unwrap());
+    // It ends each connection with its response, and does not say so.
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            std::thread::spawn(move || {
+                if stream.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
+                    stream.write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").unwrap();
+                }
+            });
+        }
+    });
+    let dir = with_profile("");
+    let line = format!("load --url {url} --method get --rate 5/s --duration 2s");
+    assert_exit(&command(dir.path(), &words(&line)).output().unwrap(), 0);
+    assert_eq!(record(dir.path())["subjects"][0]["trials"][0]["delivery"]["acknowledged"], 10);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http_body_util::Full;
 use hyper::Request;
 use parking_lot::Mutex;
@@ -180,11 +181,16 @@ impl Client {
         // Its result may come before its response.
         endpoint.under_way.send(sent);
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        let mut exchange = Box::pin(async move {
             let reply = this.exchange(request).await;
             this.of_trial.complete(token, this.endpoint.settle(sent, &reply));
             drop(permit);
         });
+        // The first poll writes the request. Left to the task, a pacer that is behind would start requests far faster than
+        // this thread writes them, and each would open a connection.
+        if (&mut exchange).now_or_never().is_none() {
+            tokio::spawn(exchange);
+        }
         Ok(())
     }
 

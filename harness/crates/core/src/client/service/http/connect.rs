@@ -1,7 +1,8 @@
 //! Opens one connection to a service, with TLS and HTTP/2 where both sides have them.
 
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -28,8 +29,35 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 pub(super) enum Connection {
-    Http1(http1::SendRequest<Full<Bytes>>),
+    Http1(Exclusive),
     Http2(Arc<Multiplexed>),
+}
+
+/// A connection of HTTP/1.1, which carries one request at a time.
+pub(super) struct Exclusive {
+    pub(super) sender: http1::SendRequest<Full<Bytes>>,
+    pub(super) driver: Driver,
+}
+
+/// Does the reading and writing of a connection of HTTP/1.1 in the task of its request. With a task of its own, each request
+/// would change tasks four times. It is empty once the connection has ended.
+pub(super) struct Driver(Option<Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>>);
+
+impl Driver {
+    /// Drives the connection until `work` is done. `work` gets any error of the connection.
+    pub(super) async fn run_until<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            if let Some(connection) = &mut self.0
+                && connection.as_mut().poll(context).is_ready()
+            {
+                // Only dropping it gives back a request that it has not begun.
+                self.0 = None;
+            }
+            work.as_mut().poll(context)
+        })
+        .await
+    }
 }
 
 /// A connection of HTTP/2. Each request holds a reference to it.
@@ -52,7 +80,7 @@ impl Connector {
         Ok(Self { origin: origin.clone(), tls, knows_http2 })
     }
 
-    /// Opens a connection, and drives it on the caller's runtime until its sender is dropped.
+    /// Opens a connection. One of HTTP/2 runs on the caller's runtime until its sender is dropped.
     pub(super) async fn connect(&self) -> io::Result<Connection> {
         // Only a few requests connect, so the others should not carry this large future.
         let connecting = tokio::time::timeout(CONNECT_LIMIT, Box::pin(self.handshake())).await;
@@ -61,18 +89,17 @@ impl Connector {
 
     async fn handshake(&self) -> io::Result<Connection> {
         let (stream, is_http2) = self.stream().await?;
-        // A request in flight gets any error of its connection.
         if !is_http2 {
             let (sender, connection) =
                 http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-            tokio::spawn(connection);
-            return Ok(Connection::Http1(sender));
+            return Ok(Connection::Http1(Exclusive { sender, driver: Driver(Some(Box::pin(connection))) }));
         }
         let (sender, mut connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.map_err(io::Error::other)?;
         let streams = Arc::new(AtomicUsize::new(STREAMS_MAX));
         let allowed = Arc::clone(&streams);
-        tokio::spawn(std::future::poll_fn(move |context| {
+        // A request in flight gets any error of its connection.
+        tokio::spawn(poll_fn(move |context| {
             allowed.store(connection.current_max_send_streams().clamp(1, STREAMS_MAX), Relaxed);
             Pin::new(&mut connection).poll(context)
         }));

@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::client::conn::http1;
+use hyper::body::Incoming;
+use hyper::client::conn::TrySendError;
 use hyper::header::{HOST, HeaderValue};
-use hyper::{Request, Uri};
+use hyper::{Request, Response, Uri};
 use parking_lot::Mutex;
 
-use super::connect::{Connection, Connector, Multiplexed, STREAMS_MAX};
+use super::connect::{Connection, Connector, Exclusive, Multiplexed, STREAMS_MAX};
 use super::reply::Reply;
 use crate::description::service::IdPlace;
 
@@ -23,7 +24,7 @@ pub(super) struct Pool {
     connections_max: usize,
     is_http2: bool,
     /// The last one is used first, so that few are busy and the server closes the others.
-    idle: Mutex<Vec<http1::SendRequest<Full<Bytes>>>>,
+    idle: Mutex<Vec<Exclusive>>,
     multiplexed: Mutex<Vec<Arc<Multiplexed>>>,
     /// Held while a connection of HTTP/2 is opened, since it serves the requests that come meanwhile too.
     opening: tokio::sync::Mutex<()>,
@@ -43,7 +44,7 @@ impl Pool {
             opening: tokio::sync::Mutex::default(),
         };
         match first {
-            Connection::Http1(sender) => pool.idle.lock().push(sender),
+            Connection::Http1(exclusive) => pool.idle.lock().push(exclusive),
             Connection::Http2(shared) => pool.multiplexed.lock().push(shared),
         }
         Ok(pool)
@@ -69,27 +70,27 @@ impl Pool {
                 Ok(taken) => taken,
                 Err(error) => return Reply::NoConnection(error),
             };
-            let response = match &mut connection {
-                Connection::Http1(sender) => {
-                    if let Err(error) = sender.ready().await {
+            let reply = match &mut connection {
+                Connection::Http1(Exclusive { sender, driver }) => {
+                    // This also shows whether the server has closed the connection while it was idle.
+                    if let Err(error) = driver.run_until(sender.ready()).await {
                         if is_new {
                             return Reply::broken(&error);
                         }
                         continue;
                     }
                     request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
-                    sender.try_send_request(request).await
+                    driver.run_until(read(sender.try_send_request(request), id_from)).await
                 }
                 Connection::Http2(shared) => {
                     self.name_server_in_uri(&mut request);
-                    shared.sender.clone().try_send_request(request).await
+                    read(shared.sender.clone().try_send_request(request), id_from).await
                 }
             };
-            match response {
-                Ok(response) => {
-                    let reply = Reply::read(response, id_from).await;
-                    if let Connection::Http1(sender) = connection {
-                        self.idle.lock().push(sender);
+            match reply {
+                Ok(reply) => {
+                    if let Connection::Http1(exclusive) = connection {
+                        self.idle.lock().push(exclusive);
                     }
                     return reply;
                 }
@@ -107,7 +108,7 @@ impl Pool {
         if !self.is_http2 {
             let idle = self.idle.lock().pop();
             return match idle {
-                Some(sender) => Ok((Connection::Http1(sender), false)),
+                Some(exclusive) => Ok((Connection::Http1(exclusive), false)),
                 None => Ok((self.connector.connect().await?, true)),
             };
         }
@@ -146,4 +147,14 @@ impl Pool {
         parts.authority = own_host.or(parts.authority).or_else(|| Some(origin.authority.clone()));
         *request.uri_mut() = Uri::from_parts(parts).expect("it has a scheme, an authority and a path");
     }
+}
+
+type SendError = TrySendError<Request<Full<Bytes>>>;
+
+/// Waits for a response, and reads it to its end.
+async fn read(
+    response: impl Future<Output = Result<Response<Incoming>, SendError>>,
+    id_from: Option<&IdPlace>,
+) -> Result<Reply, SendError> {
+    Ok(Reply::read(response.await?, id_from).await)
 }
