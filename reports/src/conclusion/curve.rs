@@ -63,7 +63,9 @@ pub(crate) struct RangeRanking {
 impl Curves {
     /// How long a rate usually lasted in a trial.
     pub(crate) fn step_length_s(&self) -> Option<f64> {
-        let short_trials = self.points().flat_map(|point| &point.steps);
+        // A rate that only long trials had has those as its steps.
+        let has_short = |point: &&CurvePoint| point.check.is_none_or(|check| !point.steps.contains(&check));
+        let short_trials = self.points().filter(has_short).flat_map(|point| &point.steps);
         median(&Vec::from_iter(short_trials.map(|step| step.length_s)))
     }
 

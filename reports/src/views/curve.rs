@@ -17,13 +17,13 @@ use crate::{
 
 pub(super) const TITLE: &str = "p95 against throughput";
 
-/// What the axis of latency measures, for a caption.
-pub(super) fn explanation(counted: Counted, has_work: bool) -> String {
-    let end = match counted {
+/// What the axis of latency measures, for a caption. `own_end` says where the latency of a service ends.
+pub(super) fn explanation(counted: Counted, own_end: Option<&str>, has_work: bool) -> String {
+    let end = own_end.unwrap_or(match counted {
         Counted::Messages if has_work => "it was done",
         Counted::Messages => "a consumer had it",
         Counted::Operations => "its response",
-    };
+    });
     format!("From when {} was due until {end}. Lower is better. A band spans the trials.", counted.a())
 }
 

@@ -243,7 +243,11 @@ impl Sections<'_> {
 
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
-        let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
+        let explanation = curve::explanation(
+            self.run.counted,
+            self.run.kind.terms.latency_ends,
+            !self.with_work().is_empty(),
+        );
         let limits = limits::lines(self.run, None, curve::metric(self.run.counted));
         let chart = curve::chart("chart-curve", curve::TITLE, curves, limits, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])
@@ -257,11 +261,11 @@ impl Sections<'_> {
             "End to end, p95",
             &format!(
                 "From the moment a message was due until {}. Lower is better. All charts share one scale.",
-                if self.with_work().is_empty() {
+                self.run.kind.terms.latency_ends.unwrap_or(if self.with_work().is_empty() {
                     "a consumer had it"
                 } else {
                     "it was done, with work and retries"
-                }
+                })
             ),
             "three",
             self.by_phase("end-to-end", &phases, Metric::EndToEndP95),
