@@ -84,9 +84,10 @@ impl Grants {
         }
         let lost = trial.delivery.lost;
         // A filter drops a message on purpose, but a dead letter has failed. Without results, the share is that of dead letters.
-        let has_other_failures = trial.has_results()
-            && trial.dead_letters() > 0
-            && !self.allow_count(LedgerCount::DeadLetters, trial.dead_letters());
+        let letters =
+            trial.dead_letters_of_service().map_or(0, |letters| letters.ours + letters.unidentified);
+        let has_other_failures =
+            trial.has_results() && letters > 0 && !self.allow_count(LedgerCount::DeadLetters, letters);
         let allows = |phase, missing: u64, all: u64| {
             let share = missing as f64 / all.max(1) as f64;
             !has_other_failures && self.allow_figure(Metric::MissingShare, phase, share)
@@ -172,13 +173,12 @@ mod tests {
         is_allowed_with_dead_letters(&[gate], None)
     }
 
-    fn is_allowed_with_dead_letters(gates: &[&str], count: Option<u64>) -> bool {
+    fn is_allowed_with_dead_letters(gates: &[&str], dead_letters: Option<Arrivals>) -> bool {
         let mut run = Run::decode(&crate::sample::raw(1).0);
         let planned = Vec::from_iter(run.measured_phases().iter().map(|name| json!({ "name": name })));
         run.profile = json!({ "phase": planned }).into();
         let subject = &mut run.subjects[0];
         let trial = &mut subject.trials[0];
-        let dead_letters = count.map(|ours| Arrivals { ours, ..Arrivals::default() });
         trial.service = Some(ServiceFigures {
             results: Some(ResultFigures::default()),
             dead_letters,
@@ -211,9 +211,12 @@ mod tests {
     #[test]
     fn a_gate_for_a_filter_allows_no_dead_letters() {
         let filter = "*.*.missing_share <= 51%";
-        assert!(is_allowed_with_dead_letters(&[filter], Some(0)));
-        assert!(!is_allowed_with_dead_letters(&[filter], Some(3)));
-        assert!(is_allowed_with_dead_letters(&[filter, "dead_letters <= 5"], Some(3)));
+        assert!(is_allowed_with_dead_letters(&[filter], Some(Arrivals::default())));
+        for (ours, unidentified) in [(3, 0), (0, 3)] {
+            let letters = || Some(Arrivals { ours, unidentified, ..Arrivals::default() });
+            assert!(!is_allowed_with_dead_letters(&[filter], letters()));
+            assert!(is_allowed_with_dead_letters(&[filter, "dead_letters <= 5"], letters()));
+        }
     }
 
     #[test]
