@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     record::{self, Environment},
-    run::{Run, SubjectKind, WarningCode, durability},
+    run::{Proof, Run, SubjectKind, WarningCode, durability},
     text::plural,
 };
 
@@ -106,6 +106,7 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
     }
     for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
         let other = counterpart(run, subject, baseline).filter(|other| !other.trials.is_empty());
+        found.extend(other.and_then(|other| other_way_through_service(other, subject)));
         if let Some(other) = other.filter(|other| !is_as_durable(other, subject)) {
             found.push(format!(
                 "acknowledgements of {} survived: {}, here: {}",
@@ -116,6 +117,35 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
         }
     }
     found
+}
+
+/// The latencies of a service compare only if they begin and end at the same places. Its server may have moved.
+fn other_way_through_service(before: &Subject, now: &Subject) -> Option<String> {
+    let [there, here] = [before, now].map(way_through_service);
+    let (there, here) = there.zip(here).filter(|(there, here)| there != here)?;
+    Some(format!("it timed {} {there}, here {here}", now.name))
+}
+
+/// Like `from POST /orders until its result`; `None` for any other kind of subject.
+fn way_through_service(subject: &Subject) -> Option<String> {
+    let kind = SubjectKind::from_subject(subject);
+    if !kind.is_service {
+        return None;
+    }
+    let setting = |key: &str| subject.settings.get(key).and_then(Value::as_str);
+    let start = match setting("url") {
+        Some(url) => {
+            let path = url.splitn(4, '/').nth(3).unwrap_or_default();
+            format!("{} /{path}", setting("method").unwrap_or("POST").to_uppercase())
+        }
+        None => "its broker".to_owned(),
+    };
+    let end = match kind.proof {
+        Proof::Responses => "its response",
+        Proof::GroupOnly => "its group had passed a message",
+        _ => "its result",
+    };
+    Some(format!("from {start} until {end}"))
 }
 
 /// The first phase before which only one of two equal loads waited. Only the other inherits a backlog there.

@@ -194,6 +194,26 @@ fn baseline_differences_in_load_machine_and_durability_are_listed() {
 }
 
 #[test]
+fn a_service_is_comparable_only_on_the_same_way_through_it() {
+    let with = |settings: &[(&str, &str)]| {
+        let (mut run, _) = sample::run();
+        run.subjects[2].backend = "service".to_owned();
+        run.subjects[2]
+            .settings
+            .extend(settings.iter().map(|(key, text)| ((*key).to_owned(), (*text).into())));
+        run
+    };
+    let url = ("url", "http://a:1/orders");
+    let baseline = with(&[url]);
+    assert_eq!(differences(&with(&[("url", "https://b/orders"), ("method", "post")]), &baseline), [""; 0]);
+    for other in [&[url, ("server", "redis")][..], &[url, ("method", "PUT")], &[("url", "http://a:1/carts")]]
+    {
+        let found = differences(&with(other), &baseline).concat();
+        assert!(found.contains("from POST /orders until its response, here"), "{other:?}: {found}");
+    }
+}
+
+#[test]
 fn a_given_server_with_the_same_settings_is_comparable_whatever_its_class_was_called() {
     let (mut baseline, _) = sample::run();
     baseline.subjects[2].provisioner = record::Provisioner::External;
