@@ -22,7 +22,8 @@ ROUNDS = 3
 SECONDS = 6
 # Each tool also runs for so long, and that cost is subtracted. So neither a start nor a report counts.
 SHORT_SECONDS = 1
-STEADY_PER_S = [1_000, 10_000]
+# Each rate with further flags of ours. With that slack, one wake-up sends the requests of a millisecond.
+STEADY: list[tuple[int, list[str]]] = [(1_000, []), (10_000, []), (10_000, ["--set", "pacing_slack=1ms"])]
 CONNECTIONS = 64
 GROWTH = 1.25
 LIMIT_S = 120
@@ -53,15 +54,15 @@ def run(folder: Path, *command: object) -> tuple[str, float]:
     return done.stdout, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
-def queuebench(folder: Path, url: str, per_s: int, seconds: int) -> tuple[Any, float]:
+def queuebench(folder: Path, url: str, per_s: int, seconds: int, *flags: str) -> tuple[Any, float]:
     """Returns the trial, and the CPU time."""
     load = ["--url", url, "--message", "order.json", "--rate", f"{per_s}/s", "--duration", f"{seconds}s"]
-    _, cpu_s = run(folder, QUEUEBENCH, "load", *load)
+    _, cpu_s = run(folder, QUEUEBENCH, "load", *load, *flags)
     return json.loads((folder / "reports/runs/latest/result.json").read_text())["subjects"][0]["trials"][0], cpu_s
 
 
-def our_cpu_s(folder: Path, url: str, per_s: int, seconds: int) -> float:
-    trial, cpu_s = queuebench(folder, url, per_s, seconds)
+def our_cpu_s(folder: Path, url: str, per_s: int, seconds: int, *flags: str) -> float:
+    trial, cpu_s = queuebench(folder, url, per_s, seconds, *flags)
     if trial["delivery"]["acknowledged"] != per_s * seconds:
         raise SystemExit(f"not all requests were accepted: {trial['delivery']}")
     return cpu_s
@@ -98,16 +99,15 @@ def print_row(what: str, pairs: list[tuple[float, float]]) -> None:
 
 def compare(folder: Path, url: str) -> None:
     print("| | queuebench | the other | ratio |\n|---|--:|--:|--:|")
-    for per_s in STEADY_PER_S:
+    for per_s, flags in STEADY:
         pairs = []
         for _ in range(ROUNDS):
-            ours, theirs = (
-                cpu_s(folder, url, per_s, SECONDS) - cpu_s(folder, url, per_s, SHORT_SECONDS)
-                for cpu_s in (our_cpu_s, oha_cpu_s)
-            )
+            ours = our_cpu_s(folder, url, per_s, SECONDS, *flags) - our_cpu_s(folder, url, per_s, SHORT_SECONDS, *flags)
+            theirs = oha_cpu_s(folder, url, per_s, SECONDS) - oha_cpu_s(folder, url, per_s, SHORT_SECONDS)
             requests = per_s * (SECONDS - SHORT_SECONDS)
             pairs.append((ours / requests * 1e6, theirs / requests * 1e6))
-        print_row(f"µs of CPU for a request at {per_s:,}/s, against oha", pairs)
+        load = " ".join([f"{per_s:,}/s", *flags])
+        print_row(f"µs of CPU for a request at {load}, against oha", pairs)
     pairs = []
     for _ in range(ROUNDS):
         theirs = k6_per_s(folder, url)
