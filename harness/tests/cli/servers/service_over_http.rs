@@ -66,14 +66,19 @@ fn a_request_that_is_dropped_after_its_202_has_no_result() {
     );
 
     // The group has no lag, but it has not got all messages either.
-    let watched = host.load_shop(&shop, "--to carts --group shop --drain-deadline 4s");
+    let watched = host.load_service(&format!(
+        "--url http://{}/orders --rate 20/s --duration 5s --timeout 3s --to carts --group shop --drain-deadline 4s",
+        shop.address
+    ));
     assert_exit(&watched, 1);
     let said = words(&text(&watched.stdout)).join(" ");
     assert!(
-        said.contains("got only 18 messages for 20 accepted requests") && !said.contains("fell behind"),
+        said.contains("got only 90 messages for 100 accepted requests")
+            && !said.contains("fell behind")
+            && !said.contains("does not keep up"),
         "{said}"
     );
-    assert_eq!(host.only_trial()["delivery"]["received"], 18);
+    assert_eq!(host.only_trial()["delivery"]["received"], 90);
 }
 
 #[test]
@@ -142,6 +147,30 @@ fn a_result_from_before_its_request_is_none_and_an_early_dead_letter_is_ours() {
     let trial = host.only_trial();
     let dead_letters = &trial["phases"][0]["extra"]["service"]["dead_letters"];
     assert_eq!([&trial["delivery"]["lost"], &dead_letters["ours"]], [2, 1]);
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_curve_has_no_rate_at_which_results_are_missing() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let address = host.server.address().to_owned();
+    let worker = Arc::new(tokio::sync::Mutex::new(()));
+    // It answers about 75 requests a second. After the 50 of the first trial, it drops every third.
+    let shop = Shop::start(None, move |number, _| {
+        if number <= 50 || number % 3 != 0 {
+            exchange(&address, &format!("XADD bills * payload order-{number:06}\r\nQUIT\r\n"));
+        }
+        let worker = Arc::clone(&worker);
+        async move {
+            let _busy = worker.lock().await;
+            tokio::time::sleep(Duration::from_millis(12)).await;
+            format!("order-{number:06}").into_response()
+        }
+    });
+    let flags = "--results bills --match body --id-from body --rate 50/s --duration 1s --timeout 3s --curve";
+    assert_exit(&host.load_service(&format!("--url http://{}/orders {flags}", shop.address)), 4);
+    let curve = record(host.dir.path())["conclusion"]["curve"]["subjects"][0].take();
+    assert!(curve["kept_up_to_per_s"].is_null() && curve["ended_early"].is_string(), "{curve}");
 }
 
 /// Publishes the id of each message as its result, and logs how many milliseconds after its sending that was.

@@ -212,7 +212,9 @@ impl Objective {
             {
                 (Verdict::Missed, clause.to_owned())
             } else if subject.broke_promise() {
-                (Verdict::Missed, format!("it broke its {}", run.counted().promise()))
+                let is_above = run.has_warning(WarningCode::BrokenAboveTheLoad, subject);
+                let place = if is_above { " at a higher rate" } else { "" };
+                (Verdict::Missed, format!("it broke its {}{place}", run.counted().promise()))
             } else if subject.trials.iter().any(has_lost) && kind.has_promise {
                 (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
             } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
@@ -238,7 +240,6 @@ impl Objective {
         phase: &str,
     ) -> Vec<String> {
         let mut found = Vec::new();
-        let median = |metric| subject.median(phase, metric).unwrap_or_default();
         let (mut refused, mut unanswered, mut ended) = (0, 0, 0);
         for (trial, measured) in measured_as(subject, phase) {
             let (refused_here, unanswered_here) = figures.requests_not_carried(trial, measured);
@@ -267,9 +268,14 @@ impl Objective {
                 rate(acknowledged_per_s(subject, phase).unwrap_or_default())
             ));
         } else if !may_queue && row.lasting_backlog.is_some() {
-            let each = median(Metric::Received) / run.profile.consumer_groups as f64;
             let who = SubjectKind::from_subject(subject).terms.finished;
-            found.push(format!("{who} only {}/s, so the backlog grew", rate(each)));
+            found.push(match subject.median(phase, Metric::Received) {
+                Some(all_per_s) => {
+                    let each = all_per_s / run.profile.consumer_groups as f64;
+                    format!("{who} only {}/s, so the backlog grew", rate(each))
+                }
+                None => "the backlog grew".to_owned(),
+            });
         }
         found
     }

@@ -102,6 +102,11 @@ fn judge(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp>
     };
     let is_excused =
         trial.service.is_some() && found.kept_up == KeptUp::No && trial.outages.iter().any(ends_phase);
+    // A group that has got fewer messages than the URL has accepted requests seems to lag behind by the rest.
+    let lacks_input = trial.service.as_ref().is_some_and(|service| {
+        service.http.is_some() && service.results.is_none() && service.has_gap && service.may_be_done
+    });
+    let is_excused = is_excused || lacks_input && found.shortfall == Some(Shortfall::Consumers);
     let is_unproven = found.kept_up == KeptUp::Yes && trial.is_broken() && trial.delivery.lost > 0;
     Some(if is_excused || is_unproven { not_decided(found) } else { found })
 }

@@ -258,7 +258,10 @@ impl Climbs {
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
-        let mut steps = measured_steps(benchmark, &order.profile, trial, &steps_of(&order.profile));
+        let mut planned = steps_of(&order.profile);
+        // A message that is lost leaves no backlog, so its step would seem to be kept.
+        planned.retain(|(name, _)| !has_lost_in(trial, name));
+        let mut steps = measured_steps(benchmark, &order.profile, trial, &planned);
         let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
         if is_overload {
             // Requests that fail in a deliberate overload are not held against the subject, only those at kept rates.
@@ -404,6 +407,12 @@ impl Schedule for Climbs {
 /// Whether the subject is a queue in our own process, in a run that also has a server.
 fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
+}
+
+/// Whether the subject broke its guarantee, and messages of the phase with this name are missing.
+fn has_lost_in(trial: &Trial, name: &str) -> bool {
+    let phase = trial.phases.iter().find(|phase| phase.name == name);
+    trial.is_broken() && trial.delivery.lost > 0 && phase.is_some_and(|phase| trial.missing_in(phase) > 0)
 }
 
 /// Returns the phases of a climb up to the last step that the subject kept up with, or none if there is no such step.
