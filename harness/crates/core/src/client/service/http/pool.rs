@@ -152,6 +152,7 @@ impl Pool {
 type SendError = TrySendError<Request<Full<Bytes>>>;
 
 /// Waits for a response, and reads it to its end.
+#[expect(clippy::result_large_err, reason = "hyper's error gives back the request that it has not sent")]
 async fn read(
     response: impl Future<Output = Result<Response<Incoming>, SendError>>,
     id_from: Option<&IdPlace>,
