@@ -134,11 +134,12 @@ impl Failures {
         self.messages() / self.due.max(1) as f64
     }
 
-    /// Like `of 360 messages, 266 were refused and 2 never arrived`. `things` is what the run counts.
-    pub(super) fn words(self, things: &str) -> String {
+    /// Like `of 360 messages, 266 were refused and 2 never arrived`. `things` is what the run counts. Behind a
+    /// URL, a status like 500 leaves a request's fate unknown too.
+    pub(super) fn words(self, things: &str, has_url: bool) -> String {
         let parts = [
             (self.refused, "failed or {were} refused"),
-            (self.unanswered, "got no response"),
+            (self.unanswered, if has_url { "got an error or no response" } else { "got no response" }),
             (self.unsent, "{were} never sent"),
             (self.undelivered.div_ceil(self.copies), "did not arrive"),
             (self.dead_letters.div_ceil(self.copies), "ended in the dead-letter queue"),

@@ -54,7 +54,8 @@ impl Observed<'_> {
     }
 
     fn failed(&self) -> String {
-        self.failures.words(self.run.counted().many())
+        let has_url = self.trial.service.as_ref().is_some_and(|service| service.http.is_some());
+        self.failures.words(self.run.counted().many(), has_url)
     }
 
     /// The failed messages in words, unless all of them may be our doing.

@@ -325,7 +325,10 @@ impl ServiceConfig {
             return refuse("then", format!("can name at most {STAGES_MAX} stages"));
         }
         if stages > 0 && self.group.is_none() {
-            return refuse("then", "follows the messages that a group has passed, so it needs a group");
+            return refuse(
+                "then",
+                "follows the messages that the first group has passed, so it needs that `group` too",
+            );
         }
         if stages > 0 && self.then.contains(&Then::Nothing) {
             return refuse("then", "cannot be `none` beside a stage");
