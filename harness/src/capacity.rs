@@ -174,7 +174,9 @@ impl Search {
 
     /// Records the result of the trial that [`next`](Self::next) asked for.
     pub(crate) fn tell(&mut self, verdict: Verdict) {
-        if let (Some((rate, _)), Verdict::Broke) = (self.next(), verdict) {
+        if verdict == Verdict::Broke
+            && let Some((rate, _)) = self.next()
+        {
             self.missed.push(rate);
         }
         match self.stage {

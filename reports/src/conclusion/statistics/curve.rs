@@ -151,9 +151,10 @@ impl Curve {
     /// The same, unless the harness was the limit there, could hardly send the rate below it, or left a rate between
     /// them open. Without an end of its own, a subject's highest kept rate is only a lower bound.
     pub(crate) fn own_end(&self) -> Option<&CurvePoint> {
-        self.own_miss().filter(|_| !self.has_open_check)
+        if self.has_open_check { None } else { self.own_miss() }
     }
 
+    /// The same, also if a rate below it was left open. A search can still look between them.
     fn own_miss(&self) -> Option<&CurvePoint> {
         let was_strained = self.lasted().is_some_and(|check| is_mostly_our_delay(&check));
         self.first_behind().filter(|point| !was_strained && !point.is_beyond_harness())
