@@ -1,6 +1,6 @@
 """A TCP relay on loopback, which watches or harms the messages on their way to a server.
 
-It knows no protocol. It finds each message by the envelope of `harness/crates/core/src/envelope.rs`.
+It knows no protocol. It finds each message by the envelope of `harness/crates/messages/src/envelope.rs`.
 """
 
 import socket

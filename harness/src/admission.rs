@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use queuebench_harness::envelope::is_of_a_run;
 use queuebench_harness::profile::Profile;
-use queuebench_harness::subject::service::{ServiceConfig, check_names, check_url};
+use queuebench_harness::subject::service::{ServiceConfig, check_names, check_url, displacements};
 use queuebench_harness::subject::{ClientSettings, Deployment, SubjectRequest};
 use queuebench_model::{Durability, DurabilityFacts, Fact, Settings, Subject, Trial};
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
@@ -186,7 +186,7 @@ impl Admission {
         match in_time(service::examine(queue, observed)).await {
             Ok(mut findings) => {
                 // Each trial asks again, and reports an error that lasts.
-                if let Ok(hazards) = in_time(config.displacements(queue, profile)).await {
+                if let Ok(hazards) = in_time(displacements(config, queue, profile)).await {
                     findings.hazards.extend(hazards);
                 }
                 self.judge(&findings, request);

@@ -3,8 +3,8 @@
 //! This crate is internal, and any release may change it. Use the crate `queuebench`, which adds whole runs and the command line, and
 //! exports [`Job`](handler::Job), [`Store`](user_code::Store) and [`StoreError`](user_code::StoreError) from here.
 //!
-//! The code says `subject` for a system under test. `description` turns a profile's table into its settings, `client` connects to it,
-//! and `queue_trial` opens those clients and hands them to `trial`. Imports go in that order, and `tests/structure.rs` checks it.
+//! The code says `subject` for a system under test. The crate `queuebench-profile` turns a profile's table into its settings, `client`
+//! connects to it, and `queue_trial` opens those clients and hands them to `trial`. `tests/structure.rs` checks the order of imports.
 //!
 //! # The path of one message
 //!
@@ -35,15 +35,11 @@
 
 #![allow(missing_docs, reason = "an internal crate; the types that users get turn the lint on again")]
 
-mod added_backends;
 pub mod allowance;
 mod client;
-pub mod clock;
 pub mod cluster;
 pub mod consistency;
 pub mod counts;
-mod description;
-pub mod envelope;
 pub mod event;
 pub mod guard;
 pub mod handler;
@@ -53,7 +49,6 @@ pub mod messages;
 pub mod operation;
 pub mod plan;
 pub mod plan_clock;
-pub mod profile;
 mod queue_trial;
 pub mod recorder;
 pub mod runtime;
@@ -62,5 +57,8 @@ pub mod store;
 pub mod subject;
 pub mod trial;
 mod trial_config;
-pub mod units;
 pub mod user_code;
+
+pub use queuebench_messages::{clock, envelope, units};
+pub use queuebench_profile::profile;
+use queuebench_profile::{added_backends, description};

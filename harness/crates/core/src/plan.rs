@@ -18,43 +18,14 @@ use crate::profile::{Arrivals, Keys, Model, Phase, Profile, ProfileError, Record
 pub(crate) mod attempts;
 mod body;
 mod key_choice;
-mod schedule;
-mod volume;
 
 pub use body::Bodies;
 pub use key_choice::KeyChoice;
-pub use schedule::Schedule;
+pub use queuebench_messages::schedule::{Schedule, Shard};
 
 /// The bounds on how long a late schedule may go on after its planned end.
 const OVERRUN_MIN: Duration = Duration::from_secs(2);
 pub(crate) const OVERRUN_MAX: Duration = Duration::from_secs(30);
-
-/// One part of a plan that is cut into `of` parts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Shard {
-    /// The shard's index, from 0.
-    pub index: u16,
-    /// The number of shards.
-    pub of: u16,
-}
-
-impl Shard {
-    /// The whole plan in one part.
-    pub const WHOLE: Self = Self { index: 0, of: 1 };
-
-    /// Converts a slot's number within this shard to its number in the whole plan.
-    #[inline]
-    pub(crate) fn slot_in_whole_plan(self, own_slot: u64) -> u64 {
-        own_slot * u64::from(self.of) + u64::from(self.index)
-    }
-
-    /// Returns how many of `total` slots or messages this shard gets when they are dealt out to the shards in turn.
-    pub(crate) fn share(self, total: u64) -> u64 {
-        let shards = u64::from(self.of);
-        let gets_one_more = u64::from(self.index) < total % shards;
-        total / shards + u64::from(gets_one_more)
-    }
-}
 
 /// What one shard sends.
 #[derive(Debug)]
@@ -198,5 +169,9 @@ pub fn mix(seed: u64, n: u64) -> u64 {
     z ^ (z >> 31)
 }
 
+#[cfg(test)]
+mod body_tests;
+#[cfg(test)]
+mod replay_tests;
 #[cfg(test)]
 mod tests;

@@ -10,14 +10,6 @@ use std::thread::JoinHandle;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
-/// Up to so many producers have a thread each, however few cores the machine has. So have as many consumers.
-pub(crate) const THREADS_MIN: usize = 8;
-
-/// The most threads that a trial's producers share. Its consumers have as many.
-pub(crate) fn shared_threads_max() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from).max(THREADS_MIN)
-}
-
 /// A runtime that lives on the calling thread.
 pub fn on_this_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()

@@ -27,7 +27,7 @@ pub mod program {
 }
 
 pub mod service {
-    pub use crate::client::service::{WrongRequests, check_names, check_url, show};
+    pub use crate::client::service::{WrongRequests, check_names, check_url, displacements, show};
     pub use crate::description::service::{Expectation, IdPlace, ServiceConfig, Stage, Then};
 }
 

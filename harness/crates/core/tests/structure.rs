@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 /// Each module may import only from those before it.
-const MODULES: &str = "added_backends allowance line runtime clock units envelope counts event consistency store cluster profile \
-                       plan_clock plan recorder ledger messages handler user_code trial_config description client trial \
-                       operation shard_output guard queue_trial subject";
+const MODULES: &str = "allowance line runtime counts event consistency store cluster plan_clock plan recorder ledger messages \
+                       handler user_code trial_config client trial operation shard_output guard queue_trial subject";
 
 /// The files of a module, without those that have only tests.
 fn files(path: &Path) -> Vec<PathBuf> {

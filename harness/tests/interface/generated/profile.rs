@@ -8,7 +8,7 @@ use queuebench_harness::subject::Deployment;
 use super::comments::{Member, listed, members, spelt};
 use super::{MADE_BY, assert_current, row, source};
 
-const SOURCE: &str = "harness/crates/core/src";
+const SOURCE: &str = "harness/crates/profile/src";
 const KEYS: &str = "| key | meaning |\n|---|---|\n";
 
 /// Each table of a profile: its heading, the file and the type that read it, and its keys that are tables of their own.
@@ -20,7 +20,7 @@ const TABLES: [(&str, &str, &str, &[&str]); 9] = [
         &["workload", "consumer", "phase", "user", "fault", "subjects", "input"],
     ),
     ("`[workload]`", "profile/workload.rs", "Workload", &["trace"]),
-    ("`[workload.trace]`", "profile/trace.rs", "Written", &[]),
+    ("`[workload.trace]`", "../../messages/src/trace.rs", "Written", &[]),
     ("`[[phase]]`", "profile/phase.rs", "Phase", &[]),
     ("`[consumer]`", "profile/consumer.rs", "Consumer", &["event"]),
     ("`[[consumer.event]]`", "profile/consumer/event.rs", "ConsumerEvent", &[]),

@@ -10,10 +10,10 @@
 //! |---|---|
 //! | this crate | a folder with `Queue`, `Client`, `Guest`, `Broker` and `OTHER_NAMES`, a Cargo feature, and a line in `with_clients` |
 //! | `testcontainers/src/servers/NAME` | a `Recipe` and a `Dialect`, listed in `RECIPES`; its name in `request/server.rs` |
-//! | `Cargo.toml` of `system`, `testcontainers` and `harness/crates/core` | the feature |
+//! | `Cargo.toml` of `system`, `testcontainers` and `harness/crates/{core,profile}` | the feature |
 //!
 //! For the pipeline, also extend `KINDS` in its `processor/backend.rs`, the recipe's `processor_environment`, and `OTHERS`
-//! and `UNDER_PIPELINE` in `harness/crates/core/src/description.rs`.
+//! and `UNDER_PIPELINE` in `harness/crates/profile/src/description.rs`.
 
 use std::fmt::Debug;
 use std::path::PathBuf;

@@ -43,6 +43,7 @@ mod sender;
 mod show;
 mod under_way;
 
+pub use displacement::displacements;
 pub(crate) use fields::{describe_fields, places};
 pub(crate) use given_ids::GivenIds;
 pub(crate) use http::Endpoint;
@@ -138,7 +139,7 @@ impl Service {
         if let Some(broker) = broker {
             // The run has asked before its first trial. But a curve or a soak test sends more, and a backlog may have grown since.
             if !config.allow_harm {
-                let hazards = config.displacements(broker, profile).await?;
+                let hazards = displacements(config, broker, profile).await?;
                 anyhow::ensure!(hazards.is_empty(), "{}; --allow-harm runs it anyway", hazards.join("; "));
             }
             (observers, warnings) = Observers::open(config, broker, &to).await?;

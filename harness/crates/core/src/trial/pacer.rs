@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use queuebench_model::PacingFacts;
 
+use queuebench_profile::threads::THREADS_MIN;
+
 use super::phase::PhaseOrder;
 use crate::clock::{self, Nanos, PreciseTimer};
 use crate::plan::{Schedule, mix};
-use crate::runtime::THREADS_MIN;
 
 /// The most slots in a group, so that all producers get a part of a burst.
 pub(super) const GROUP_MAX: usize = 64;

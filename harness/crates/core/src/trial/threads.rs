@@ -33,7 +33,7 @@ pub(super) fn needed_for(clients: usize, topic: &dyn Topic, config: &TrialConfig
     if has_users_code || !topic.receivers().share_threads() {
         return clients;
     }
-    clients.min(runtime::shared_threads_max())
+    clients.min(queuebench_profile::threads::shared_threads_max())
 }
 
 /// Makes a client's future on its thread.

@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use http_body_util::Full;
 use hyper::Request;
 use parking_lot::Mutex;
+use queuebench_messages::request::RequestTemplate;
 use queuebench_queue::message::Message;
 use queuebench_queue::{Completions, Outcome, PublishError, QueueError, Token};
 use tokio::sync::Semaphore;
@@ -22,7 +23,7 @@ use self::tally::Ending;
 use super::{Sent, UnderWay};
 use crate::client::program::{Failure, Role};
 use crate::clock::{self, Nanos};
-use crate::description::service::{IdPlace, NAME, RequestTemplate, ServiceConfig};
+use crate::description::service::{IdPlace, NAME, ServiceConfig};
 use crate::profile::Values;
 
 mod connect;
@@ -167,8 +168,8 @@ impl Client {
         token: Token,
     ) -> Result<(), PublishError> {
         let endpoint = &self.endpoint;
-        let request = endpoint.template.request(message, values).map_err(|(key, reason)| {
-            endpoint.fail(&format!("`{key}` {reason}"));
+        let request = endpoint.template.request(message, values).map_err(|reason| {
+            endpoint.fail(&format!("`url` {reason}"));
             PublishError::Invalid { backend: NAME, reason }
         })?;
         let permit = match Arc::clone(&self.room).try_acquire_owned() {

@@ -11,13 +11,12 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use queuebench_messages::request::Origin;
 use queuebench_queue::redis::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
-
-use crate::description::service::Origin;
 
 /// It lets a lost SYN be sent again twice.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
