@@ -2,6 +2,8 @@
 # shellcheck shell=bash
 
 export CARGO_TERM_COLOR=never
+# Many tests expect an error or a panic, and a backtrace of a program of this size is slow to print.
+export RUST_BACKTRACE=0
 # The bundled librdkafka ignores cargo's profile. Unoptimised, it compiles three times as fast.
 export CFLAGS="-g0 -O0"
 # Every step builds with the same features, or cargo would build anew.
@@ -21,9 +23,25 @@ step_times=''
 failures=''
 failed=false
 
+# The seconds for which the machine's cores have been busy, idle, and taken by its host. Those of a process would leave out
+# containers.
+core_seconds() {
+    awk -v ticks="$(getconf CLK_TCK)" \
+        'NR == 1 { printf "%d %d %d\n", ($2 + $3 + $4 + $7 + $8) / ticks, ($5 + $6) / ticks, $9 / ticks }' /proc/stat
+}
+core_seconds_at_start=$(core_seconds)
+
+time_row() { # ELAPSED CORE_SECONDS_BEFORE TITLE
+    local before now
+    read -ra before <<<"$2"
+    read -ra now < <(core_seconds)
+    printf '%8d %6d %6d %7d  %s' "$1" $((now[0] - before[0])) $((now[1] - before[1])) $((now[2] - before[2])) "$3"
+}
+
 # Runs a step and notes its time. A failed step does not hide what the later ones would find.
 step() { # TITLE COMMAND...
-    local start=$SECONDS began=$EPOCHSECONDS outcome='' log
+    local start=$SECONDS began=$EPOCHSECONDS outcome='' log cores
+    cores=$(core_seconds)
     log=$(mktemp)
     printf '\n== %s (%d s)\n' "$1" $start
     if ! "${@:2}" > >(tee "$log") 2>&1; then
@@ -32,7 +50,7 @@ step() { # TITLE COMMAND...
         failures+="== what failed in: $1"$'\n'$(failed_tests "$log")$'\n'
     fi
     rm "$log"
-    step_times+=$(printf '%6d s  %s%s' $((SECONDS - start)) "$1" "$outcome")$'\n'
+    step_times+=$(time_row $((SECONDS - start)) "$cores" "$1$outcome")$'\n'
 }
 
 # Names the tests that failed, with their messages, and those that never ended.
@@ -98,7 +116,9 @@ trap stop_what_we_started EXIT
 
 # A host may keep only the end of the output, so that repeats what failed.
 finish() {
-    printf '\n%s== the time of each step\n%s%6d s  in all\n' "$failures" "$step_times" $SECONDS
+    printf '\n%s== the seconds of each step\n elapsed    CPU   idle  stolen\n%s' "$failures" "$step_times"
+    time_row $SECONDS "$core_seconds_at_start" 'in all'
+    echo
     ! $failed || exit 1
 }
 
