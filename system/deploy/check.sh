@@ -5,6 +5,8 @@
 # or a panel names must be in it, and every panel's expression must give a value. A real OpenTelemetry collector must
 # receive a span for one record from every service, in one trace.
 #
+# compose_live.sh starts the compose files.
+#
 # Programs come from $PROGRAMS (target/debug). A missing tool is reported and skipped; with
 # QUEUEBENCH_REQUIRE_TOOLS="promtool prometheus helm" its absence is a failure.
 set -euo pipefail
@@ -138,12 +140,6 @@ if docker compose version >/dev/null 2>&1 || have docker-compose; then
     for program in $(sed -n 's/.*PROGRAM: \([a-z-]*\).*/\1/p' "$here/compose.yaml" | sort -u); do
         [[ -x ${PROGRAMS:-$root/target/debug}/$program ]] || { echo "error: compose builds $program, which is no program" >&2; exit 1; }
     done
-    if docker info >/dev/null 2>&1; then
-        echo "== the compose files, started"
-        "$here/compose_live.sh"
-    else
-        left_out+=("a container engine")
-    fi
 fi
 
 if have just; then
