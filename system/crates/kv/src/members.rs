@@ -1,10 +1,11 @@
 //! Membership changes for clients, which identify members by name.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::{client::HttpClient, service::Kv};
 use queuebench_raft::{

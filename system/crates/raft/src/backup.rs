@@ -7,11 +7,12 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage as _;
+use tokio::time::Instant;
 
 use super::{
     disk::{self, DiskFile, RealDisk},
@@ -70,9 +71,7 @@ impl<M: Machine> Node<M> {
                 return Err(ReadError::Behind);
             }
             let progress = self.snapshot_progress();
-            if progress.did_not_fit
-                && progress.last_attempt.is_some_and(|(ended, _)| ended.into_std() > began)
-            {
+            if progress.did_not_fit && progress.last_attempt.is_some_and(|(ended, _)| ended > began) {
                 return Err(ReadError::NoLeader(
                     "this member's disk has no room for a snapshot; ask another".into(),
                 ));

@@ -10,10 +10,11 @@
 //! | CreatePartitions, RebalancePartitions | [`ClusterKit::create_partitions`], [`ClusterKit::rebalance`] |
 //! | the forms with a context | the same methods of [`ClusterKit::with_timeout`] |
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join};
+use tokio::time::Instant;
 use tracing::info;
 
 use super::{CHANGE_TIMEOUT, ClusterKit, RETRY_PAUSE};

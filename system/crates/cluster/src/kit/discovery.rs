@@ -5,13 +5,11 @@
 //! members they knew, and any they learn of. A node ignores these announcements while it has a leader. A node at an
 //! announced address must still prove that it is the member ([`queuebench_raft::identity`]).
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use tracing::info;
 
 use super::ClusterKit;

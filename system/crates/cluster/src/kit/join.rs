@@ -4,16 +4,12 @@
 //! retries through every node it knows, with a backoff of up to [`LONGEST_PAUSE`]. A node that was removed on purpose,
 //! or whose id another machine has taken, stays out until it is restarted.
 
-use std::{
-    path::Path,
-    sync::atomic::Ordering,
-    time::{Duration, Instant},
-};
+use std::{path::Path, sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 use tracing::{error, info, warn};
 
 use super::{ClusterKit, RETRY_PAUSE};
@@ -126,7 +122,7 @@ impl ClusterKit {
             request.node.name = default_node_name(&request.node.id);
         }
         let wait = if request.raft_id == 0 { THIRD_PARTYS_WAIT } else { self.scaled(NODES_WAIT) };
-        let deadline = tokio::time::Instant::now() + wait;
+        let deadline = Instant::now() + wait;
         if request.raft_id == 0 {
             let Some(raft_id) = self.raft_id_of(&request.node).await else {
                 let (id, address) = (&request.node.id, request.node.http_addr());

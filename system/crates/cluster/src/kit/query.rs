@@ -18,11 +18,12 @@
 
 use std::{
     sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
+use tokio::time::Instant;
 
 use super::ClusterKit;
 use crate::{

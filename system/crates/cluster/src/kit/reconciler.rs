@@ -1,12 +1,9 @@
 //! Background tasks that perform the leader's duties side by side, and keep the export file current.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::Ordering,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{ClusterKit, clock, join::Admission, votes};

@@ -4,13 +4,11 @@
 //! the node permanently, unless the node follows a leader. In that case a majority has continued with it and clients
 //! rely on that, so the reporting peer is overruled. See decision 46.
 
-use std::{
-    sync::{Weak, atomic::Ordering},
-    time::Instant,
-};
+use std::sync::{Weak, atomic::Ordering};
 
 use futures_util::future::join_all;
 use openraft::rt::WatchReceiver as _;
+use tokio::time::Instant;
 
 use super::Node;
 use crate::{identity::NodePosition, machine::Machine, types::NodeId};
