@@ -31,7 +31,6 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
@@ -46,9 +45,9 @@ use super::{
 };
 use queuebench_raft::{
     network,
-    serve::{client_slots, peer_slots},
+    serve::{Listener, client_slots, peer_slots},
 };
-use queuebench_service::server::{self, Handler, Peer, Settings};
+use queuebench_service::server::{Handler, Peer, Settings};
 
 /// Maximum size of a request body other than custom data.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
@@ -168,22 +167,22 @@ fn json_with(status: StatusCode, body: impl Serialize) -> Response {
 
 pub(super) async fn serve(
     lazy_router: LazyRouter,
-    listener: TcpListener,
+    listener: Listener,
     settings: Settings,
     stop: CancellationToken,
 ) {
-    server::serve(listener, client_slots(None), settings, lazy_router, stop).await;
+    listener.serve(client_slots(None), settings, lazy_router, stop).await;
 }
 
 /// Serves the Raft port: one route, which upgrades the connection to a stream.
 pub(super) async fn serve_raft(
     kit: ClusterKit,
-    listener: TcpListener,
+    listener: Listener,
     settings: Settings,
     stop: CancellationToken,
 ) {
     let router = Router::new().route(network::PATH, post(peer)).with_state((kit, stop.clone()));
-    server::serve(listener, peer_slots(), settings, LazyRouter::from(router), stop).await;
+    listener.serve(peer_slots(), settings, LazyRouter::from(router), stop).await;
 }
 
 /// The router of a port. Unset while the node starts.
@@ -295,7 +294,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let kit = ClusterKit::builder("node-1", "127.0.0.1:0").raft_addr("127.0.0.1:0");
         let kit = kit.data_dir(directory.path()).replication_factor(1).start().await.unwrap();
-        kit.wait_for_partitions(std::time::Duration::from_secs(60)).await.unwrap();
+        kit.wait_for_partitions(queuebench_waiting::DEADLINE).await.unwrap();
         let lazy_router = LazyRouter::from(router(kit.clone()));
         let remote = Remote { address: "127.0.0.1:1".parse().unwrap(), certified: false };
         for (path, over_limit, status) in [

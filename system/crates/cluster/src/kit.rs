@@ -32,12 +32,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 pub(super) use join::{JoinAnswer, JoinRequest};
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
+use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 pub(super) use watcher::Watch;
@@ -60,9 +60,9 @@ use queuebench_raft::{
     identity::Membership,
     network::connector::PeerConnector,
     node::{Node as RaftNode, NodeConfig, Status},
+    serve::Listener,
     timing::Timing,
 };
-use queuebench_service::listen::listen_at;
 
 /// How long a change may take.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -362,15 +362,15 @@ impl ClusterKit {
     }
 }
 
-async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartError> {
+async fn bind(what: &'static str, address: &str) -> Result<Listener, StartError> {
     let failed = |source| StartError::Bind { what, address: address.to_owned(), source };
-    listen_at(address).await.map_err(failed)
+    Listener::bind(address).await.map_err(failed)
 }
 
 impl Settings {
     /// Replaces port 0 in the node's addresses with the ports that were bound.
-    fn learn_ports(&mut self, http: &TcpListener, raft: &TcpListener) {
-        let learn = |address: &mut String, listener: &TcpListener| {
+    fn learn_ports(&mut self, http: &Listener, raft: &Listener) {
+        let learn = |address: &mut String, listener: &Listener| {
             if let (Some(host), Ok(bound)) = (address.strip_suffix(":0"), listener.local_addr()) {
                 *address = format!("{host}:{}", bound.port());
             }

@@ -14,6 +14,7 @@ use std::{
 };
 
 use clap::Parser;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Builder, Event, Hooks, Options, health::HealthSettings, node::is_loopback, tls::TlsOptions};
@@ -207,7 +208,16 @@ impl Args {
 pub fn run(args: Args) -> ExitCode {
     let filter = args.log.clone();
     let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    program::run(&filter, cores, serve(args))
+    program::run(&filter, cores, serve(args, Box::pin(shutdown_signal()), Box::pin(shutdown_signal())))
+}
+
+/// Runs a node on the caller's runtime, until it fails or `stop` ends. While it stops, `interrupted` ends it at once.
+pub fn serve(
+    args: Args,
+    stop: BoxFuture<'static, ()>,
+    interrupted: BoxFuture<'static, ()>,
+) -> LocalBoxFuture<'static, Result<(), Box<dyn Error>>> {
+    Box::pin(start_and_serve(args, stop, interrupted))
 }
 
 /// Logs cluster events. Events from commands carry the command's timestamp as `at`. These lines and their order are the
@@ -253,7 +263,11 @@ impl Hooks for Log {
     }
 }
 
-async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
+async fn start_and_serve(
+    args: Args,
+    stop: BoxFuture<'static, ()>,
+    interrupted: BoxFuture<'static, ()>,
+) -> Result<(), Box<dyn Error>> {
     let leave = args.leave;
     let election_timeout = Duration::from_millis(args.election_ms);
     let kit = Builder::from(args.options()?)
@@ -265,7 +279,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
     tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
     tokio::select! {
-        () = shutdown_signal() => {}
+        () = stop => {}
         reason = kit.failed() => return Err(format!("this node has failed: {reason}").into()),
     }
     let end = async {
@@ -276,7 +290,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     tokio::select! {
         () = end => {}
-        () = shutdown_signal() => tracing::warn!("received a second shutdown signal; exiting now"),
+        () = interrupted => tracing::warn!("received a second shutdown signal; exiting now"),
     }
     Ok(())
 }

@@ -3,26 +3,30 @@
 //! Exits with 0 on SIGINT or SIGTERM, and 1 when it cannot start or has failed.
 
 use std::{
-    error::Error, net::SocketAddr, num::NonZeroUsize, path::PathBuf, process::ExitCode, time::Duration,
+    error::Error, io, net::SocketAddr, num::NonZeroUsize, path::PathBuf, process::ExitCode, sync::Arc,
+    time::Duration,
 };
 
 use clap::{Parser, builder::FalseyValueParser};
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jiff::{Span, SpanRelativeTo};
 use opentelemetry::trace::TracerProvider as _;
-use tokio::{net::TcpListener, signal::unix::SignalKind};
+use tokio::signal::unix::SignalKind;
 
 use super::{
-    server::{KvConfig, KvServer, Listeners, Secrets},
+    server::{KvConfig, KvServer, Ports, Secrets},
     service::Limits,
 };
 use queuebench_raft::{
     address::MemberUrl,
+    disk::RealDisk,
     identity::Membership,
     node::{NodeConfig, watchdog},
     program,
+    serve::Listener,
     tls::TlsOptions,
 };
-use queuebench_service::{bearer, listen::listen_at, telemetry::logging};
+use queuebench_service::{bearer, telemetry::logging};
 
 /// A member of a durable, linearizable key-value cluster.
 #[derive(Parser)]
@@ -181,14 +185,35 @@ fn detour(text: &str) -> Result<(String, String), String> {
 /// Runs a node until it is asked to stop or fails. Installs logging for the whole process.
 pub fn run(args: Args) -> ExitCode {
     let (filter, threads) = (args.log.clone(), args.threads);
-    program::run(&filter, threads, serve(args))
+    let interrupted = async {
+        let _ = tokio::signal::ctrl_c().await;
+    };
+    program::run(&filter, threads, serve(args, Box::pin(shutdown_signal()), Box::pin(interrupted)))
 }
 
-async fn bind(flag: &str, address: &str) -> Result<TcpListener, String> {
-    listen_at(address).await.map_err(|error| format!("{flag} {address}: {error}"))
+async fn shutdown_signal() -> io::Result<()> {
+    let mut terminate = tokio::signal::unix::signal(SignalKind::terminate())?;
+    tokio::select! {
+        _ = tokio::signal::ctrl_c() => {}
+        _ = terminate.recv() => {}
+    }
+    Ok(())
 }
 
-async fn bind_if(flag: &str, address: Option<&String>) -> Result<Option<TcpListener>, String> {
+/// Runs a node on the caller's runtime, until it fails or `stop` ends. While it stops, `interrupted` ends it at once.
+pub fn serve(
+    args: Args,
+    stop: BoxFuture<'static, io::Result<()>>,
+    interrupted: BoxFuture<'static, ()>,
+) -> LocalBoxFuture<'static, Result<(), Box<dyn Error>>> {
+    Box::pin(start_and_serve(args, stop, interrupted))
+}
+
+async fn bind(flag: &str, address: &str) -> Result<Listener, String> {
+    Listener::bind(address).await.map_err(|error| format!("{flag} {address}: {error}"))
+}
+
+async fn bind_if(flag: &str, address: Option<&String>) -> Result<Option<Listener>, String> {
     match address.filter(|address| !address.is_empty()) {
         Some(address) => bind(flag, address).await.map(Some),
         None => Ok(None),
@@ -277,8 +302,12 @@ impl Args {
     }
 }
 
-async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
-    let listeners = Listeners {
+async fn start_and_serve(
+    args: Args,
+    stop: BoxFuture<'static, io::Result<()>>,
+    interrupted: BoxFuture<'static, ()>,
+) -> Result<(), Box<dyn Error>> {
+    let listeners = Ports {
         http: bind("--addr", args.listen_address()).await?,
         grpc: bind_if("--grpc-addr", args.grpc_addr.as_ref()).await?,
         peers: bind_if("--raft-addr", args.raft_addr.as_ref()).await?,
@@ -290,7 +319,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let tracer = traces.as_ref().map(|traces| traces.tracer("kvnode"));
     let connections = args.connections.map(NonZeroUsize::get);
     let config = KvConfig { node, limits: args.limits(), tls: args.tls(), tracer, connections };
-    let server = KvServer::start_with_secrets(listeners, config, args.secrets()?).await?;
+    let server = KvServer::launch(listeners, config, Arc::new(RealDisk), args.secrets()?).await?;
     if flush_in_place {
         watchdog::spawn_disk_watchdog(server.kv().node(), |reason| {
             tracing::error!(reason, "this node exits");
@@ -298,7 +327,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         })?;
     }
     tracing::info!(id = args.id, address = %server.address(), url, "serving");
-    let ended = run_until_signal(server).await;
+    let ended = run_until_signal(server, stop, interrupted).await;
     if let Some(traces) = traces {
         // Exports the remaining spans and waits for that.
         let sent = tokio::task::spawn_blocking(move || traces.shutdown()).await?;
@@ -309,12 +338,14 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     ended
 }
 
-async fn run_until_signal(server: KvServer) -> Result<(), Box<dyn Error>> {
+async fn run_until_signal(
+    server: KvServer,
+    stop: BoxFuture<'static, io::Result<()>>,
+    interrupted: BoxFuture<'static, ()>,
+) -> Result<(), Box<dyn Error>> {
     let mut fatal = server.kv().node().fatal();
-    let mut terminate = tokio::signal::unix::signal(SignalKind::terminate())?;
     tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
+        signalled = stop => signalled?,
         failed = fatal.wait_for(Option::is_some) => {
             let reason = failed.ok().and_then(|reason| reason.clone());
             // Acknowledged writes are on disk, and a failed node cannot shut down cleanly.
@@ -324,7 +355,7 @@ async fn run_until_signal(server: KvServer) -> Result<(), Box<dyn Error>> {
     tracing::info!("stopping");
     tokio::select! {
         () = server.shutdown() => Ok(()),
-        _ = tokio::signal::ctrl_c() => Err("interrupted again".into()),
+        () = interrupted => Err("interrupted again".into()),
     }
 }
 

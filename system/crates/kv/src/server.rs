@@ -20,13 +20,10 @@ use queuebench_raft::{
     disk::{Disk, RealDisk},
     network::{self, connector::PeerConnector},
     node::{Node, NodeConfig, StartError},
-    serve::{client_slots, peer_slots, settings},
+    serve::{Listener, client_slots, peer_slots, settings},
     tls::{Tls, TlsOptions},
 };
-use queuebench_service::{
-    server::serve,
-    telemetry::{process, requests::RequestMetrics},
-};
+use queuebench_service::telemetry::{process, requests::RequestMetrics};
 
 /// How long requests in flight get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
@@ -47,6 +44,20 @@ pub struct Listeners {
 impl From<TcpListener> for Listeners {
     fn from(http: TcpListener) -> Self {
         Self { http, grpc: None, peers: None }
+    }
+}
+
+/// [`Listeners`] that may be simulated.
+#[derive(Debug)]
+pub(crate) struct Ports {
+    pub(crate) http: Listener,
+    pub(crate) grpc: Option<Listener>,
+    pub(crate) peers: Option<Listener>,
+}
+
+impl From<Listeners> for Ports {
+    fn from(Listeners { http, grpc, peers }: Listeners) -> Self {
+        Self { http: Listener::Tcp(http), grpc: grpc.map(Listener::Tcp), peers: peers.map(Listener::Tcp) }
     }
 }
 
@@ -108,7 +119,7 @@ impl KvServer {
         config: KvConfig,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, StartError> {
-        Self::launch(listeners, config, disk, Secrets::default()).await
+        Self::launch(listeners.into(), config, disk, Secrets::default()).await
     }
 
     /// As [`KvServer::start`], with secrets for peers and administrators.
@@ -120,16 +131,22 @@ impl KvServer {
         config: KvConfig,
         secrets: Secrets,
     ) -> Result<Self, StartError> {
-        Self::launch(listeners, config, Arc::new(RealDisk), secrets).await
+        Self::launch(listeners.into(), config, Arc::new(RealDisk), secrets).await
     }
 
-    async fn launch(
-        listeners: Listeners,
+    /// As [`KvServer::start_on`], with one port that may be simulated. It is for this project's tests.
+    #[doc(hidden)]
+    pub async fn start_at(http: Listener, config: KvConfig, disk: Arc<dyn Disk>) -> Result<Self, StartError> {
+        Self::launch(Ports { http, grpc: None, peers: None }, config, disk, Secrets::default()).await
+    }
+
+    pub(crate) async fn launch(
+        listeners: Ports,
         config: KvConfig,
         disk: Arc<dyn Disk>,
         secrets: Secrets,
     ) -> Result<Self, StartError> {
-        let port = |listener: &TcpListener| {
+        let port = |listener: &Listener| {
             listener.local_addr().map_err(|error| StartError::Config(format!("listener: {error}")))
         };
         let address = port(&listeners.http)?;
@@ -171,15 +188,15 @@ impl KvServer {
         let mut serving = JoinSet::new();
         if let Some(listener) = listeners.peers {
             let service = HttpService::new(Api { serves: PortRole::Peers, ..api.clone() });
-            serving.spawn(serve(listener, peer_slots(), settings(tls.as_ref()), service, stop.clone()));
+            serving.spawn(listener.serve(peer_slots(), settings(tls.as_ref()), service, stop.clone()));
         }
         if let Some(listener) = listeners.grpc {
             let requests = requests("grpc_requests_total", "grpc_request_duration_seconds");
             let service = grpc::GrpcService::new(&api, requests)?;
-            serving.spawn(serve(listener, slots.clone(), settings(tls.as_ref()), service, stop.clone()));
+            serving.spawn(listener.serve(slots.clone(), settings(tls.as_ref()), service, stop.clone()));
         }
         let service = HttpService::new(api);
-        serving.spawn(serve(listeners.http, slots, settings(tls.as_ref()), service, stop.clone()));
+        serving.spawn(listeners.http.serve(slots, settings(tls.as_ref()), service, stop.clone()));
         Ok(Self { kv, address, stop, listeners: serving })
     }
 

@@ -18,14 +18,16 @@
 //! - [`identity`]: which member this is, and to which cluster it belongs.
 //! - [`node`]: a running member, which joins all of the above.
 //! - [`instruments`]: a member's metrics.
-//! - [`serve`]: the limits of a member's HTTP ports.
+//! - [`serve`]: a member's HTTP ports, and their limits.
 //! - [`program`]: a member as a process.
 //! - [`backup`]: backups, and how they are restored.
+//! - [`host`]: where a simulation takes the place of the operating system.
 
 pub mod address;
 pub mod backup;
 mod codec;
 pub mod disk;
+pub mod host;
 pub mod identity;
 pub mod instruments;
 mod json_repr;

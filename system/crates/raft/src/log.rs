@@ -16,7 +16,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Weak},
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -187,6 +187,20 @@ impl Debug for LogStore {
 pub struct LogHandle {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
+    flusher: Flusher,
+}
+
+/// Does the work of the writer thread, for a simulation whose clock would not wait for that thread.
+#[derive(Clone, Debug)]
+pub(crate) struct Flusher(Weak<Mutex<Writer>>);
+
+impl Flusher {
+    /// Waits for the writer's current batch, and writes what is still queued.
+    pub(crate) fn flush(&self) {
+        if let Some(writer) = self.0.upgrade() {
+            writer.lock().write_queue(false);
+        }
+    }
 }
 
 impl Debug for LogHandle {
@@ -207,6 +221,10 @@ impl LogHandle {
     pub(crate) fn is_flushing(&self) -> bool {
         let state = self.shared.state.lock();
         state.queue.flush || state.busy_since.is_some()
+    }
+
+    pub(crate) fn flusher(&self) -> Flusher {
+        self.flusher.clone()
     }
 
     /// Term of the newest entry, even if that entry was purged.
@@ -286,8 +304,9 @@ impl LogStore {
             .name("raft-log".into())
             .spawn(move || Writer::run(&own, &its_shared))
             .map_err(|source| OpenError::Io { what: "starting the writer thread".into(), source })?;
+        let flusher = Flusher(Arc::downgrade(&writer));
         let log = Self { shared: shared.clone(), member, writer: in_place.then_some(writer) };
-        Ok((log, LogHandle { shared, thread: Some(thread) }))
+        Ok((log, LogHandle { shared, thread: Some(thread), flusher }))
     }
 
     pub(crate) fn usage(&self) -> LogUsage {

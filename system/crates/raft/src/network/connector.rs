@@ -10,7 +10,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::wire::{Connection, WireError};
-use crate::address::MemberUrl;
+use crate::{
+    address::MemberUrl,
+    host::{self, Connecting},
+};
 
 /// Settings for connections to peers. The default is plain TCP without a secret.
 #[derive(Clone, Default)]
@@ -21,10 +24,9 @@ pub struct PeerConnector {
     pub(crate) simulated: Option<Arc<SimulatedDial>>,
 }
 
-/// Connects to an address in a simulated network.
+/// Connects to a port in a simulated network. Unlike a [`host`], it may differ between the members on one thread.
 #[cfg(test)]
-pub(crate) type SimulatedDial =
-    dyn Fn(&str) -> futures_util::future::BoxFuture<'static, tokio::io::DuplexStream> + Send + Sync;
+pub(crate) type SimulatedDial = dyn Fn(u16) -> Connecting + Send + Sync;
 
 impl fmt::Debug for PeerConnector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -54,15 +56,22 @@ impl PeerConnector {
         }
     }
 
+    fn connect_simulated(&self, port: u16) -> Option<Connecting> {
+        #[cfg(test)]
+        if let Some(dial) = &self.simulated {
+            return Some(dial(port));
+        }
+        host::with(|host| host.connect(port))
+    }
+
     async fn open_at(&self, url: &str, limit: Duration) -> Result<Connection, WireError> {
         let MemberUrl { scheme, address, .. } =
             MemberUrl::parse(url).ok_or_else(|| WireError::Url(url.into()))?;
         let host_name = address.host_name();
         let authority = address.to_string();
         let header = self.authorization.as_deref().unwrap_or_default();
-        #[cfg(test)]
-        if let Some(dial) = &self.simulated {
-            let (source, sink) = tokio::io::split(within(limit, dial(&authority)).await?);
+        if let Some(connecting) = self.connect_simulated(address.port) {
+            let (source, sink) = tokio::io::split(within(limit, connecting).await??);
             return within(limit, Connection::upgrade(source, sink, &authority, header)).await?;
         }
         let tcp = within(limit, TcpStream::connect((host_name.as_str(), address.port))).await??;

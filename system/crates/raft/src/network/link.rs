@@ -392,16 +392,14 @@ async fn read(mut receiver: Receiver, waiting: Waiting) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{
-        io::{AsyncReadExt as _, AsyncWriteExt as _},
-        net::{TcpListener, TcpStream},
-    };
+    use queuebench_waiting::until;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
     use super::*;
     use crate::identity::{Membership, NodePosition, founder_id, start_history::StartHistory};
 
     /// Answers each request after as many milliseconds as its first byte says. Never answers an empty request.
-    async fn mock_peer(mut stream: TcpStream) -> Result<(), WireError> {
+    async fn mock_peer(mut stream: DuplexStream) -> Result<(), WireError> {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(stream.read_u8().await?);
@@ -427,38 +425,37 @@ mod tests {
 
     /// A link to a peer that waits for `delay` before each handshake, and the count of the connections to that peer.
     async fn link_to_mock(dir: &std::path::Path, delay: Duration) -> (PeerLink, Arc<AtomicU64>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let peer = format!("http://{}", listener.local_addr().unwrap());
+        let peer = "http://peer:2".to_owned();
         let opened = Arc::new(AtomicU64::new(0));
         let counted = opened.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                counted.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(async move {
-                    tokio::time::sleep(delay).await;
-                    mock_peer(stream).await
-                });
-            }
-        });
+        let mut connector = PeerConnector::default();
+        connector.simulated = Some(Arc::new(move |_port| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            let (near, far) = duplex(1 << 16);
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                mock_peer(far).await
+            });
+            Box::pin(std::future::ready(Ok(near)))
+        }));
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
         let identity = Arc::new(Identity::open(dir, "own", own, &founders).unwrap());
-        let network = Network::new(identity, PeerConnector::default(), Timing::default());
+        let network = Network::new(identity, connector, Timing::default());
         (PeerLink::new(&network, founder_id(&peer), peer), opened)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_connection_opens_although_each_request_gives_up_sooner() {
         let dir = tempfile::tempdir().unwrap();
         let (link, _) = link_to_mock(dir.path(), Duration::from_millis(200)).await;
-        let began = Instant::now();
         let heartbeat = Bytes::from_static(&[0]);
-        while link.call(FrameKind::Heartbeat, heartbeat.clone(), Duration::from_millis(100)).await.is_err() {
-            assert!(began.elapsed() < Duration::from_secs(30), "no request was ever answered");
-        }
+        let ask =
+            async || link.call(FrameKind::Heartbeat, heartbeat.clone(), Duration::from_millis(100)).await;
+        until("a request is answered", ask).await;
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_connection_survives_a_late_answer_but_not_silence() {
         let dir = tempfile::tempdir().unwrap();
         let (link, opened) = link_to_mock(dir.path(), Duration::ZERO).await;

@@ -16,21 +16,26 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::types::{Membership, NodeId};
+use crate::{
+    host,
+    types::{Membership, NodeId},
+};
 
 /// A time on a clock that keeps running while the machine is suspended, so that a lease expires during a suspend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BootInstant(Duration);
 
 impl BootInstant {
-    #[cfg(not(test))]
     pub(crate) fn now() -> Self {
+        if cfg!(test) || host::is_simulated() {
+            return Self::on_runtime();
+        }
         Self(queuebench_os::clock::since_boot())
     }
 
     /// Follows the runtime's clock, which a test may simulate.
-    #[cfg(test)]
-    pub(crate) fn now() -> Self {
+    #[cold]
+    fn on_runtime() -> Self {
         static ORIGIN: std::sync::LazyLock<std::time::Instant> =
             std::sync::LazyLock::new(std::time::Instant::now);
         let ahead = tokio::time::Instant::now().into_std() + Duration::from_secs(3600);

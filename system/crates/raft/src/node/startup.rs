@@ -2,12 +2,15 @@
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures_util::future::BoxFuture;
 use openraft::storage::RaftLogStorage as _;
-use tokio::sync::{Semaphore, watch};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
@@ -17,6 +20,7 @@ use super::{
 };
 use crate::{
     disk::{Disk, RealDisk},
+    host::{self, Storage},
     identity::{Identity, IdentityError, Membership},
     instruments::{Instruments, Timeline},
     log::{self, LogConfig, LogStore, OpenError},
@@ -107,6 +111,9 @@ impl<M: Machine> Node<M> {
             Replica::open(Arc::new(AnyMachine::new(machine.clone())), snapshots.clone(), instruments.clone());
         let (mut log, log_handle) =
             log.await.map_err(|error| StartError::Raft(format!("opening the log: {error}")))??;
+        host::with(|host| {
+            host.attach(Storage { log: log_handle.flusher(), identity: Arc::downgrade(&identity) })
+        });
         identity.begin()?;
         let (replica, applied) = replica.map_err(StartError::Snapshot)?;
         if let Some(snapshot) = replica.last_applied() {

@@ -13,6 +13,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage as _},
     type_config::TypeConfigExt as _,
 };
+use queuebench_waiting::{DEADLINE, block_until, until};
 
 use super::*;
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
     snapshot::{SnapshotFile, SnapshotHead, SnapshotStore},
     types::{Entry, LeaderId, LogId, Payload, Peer, SnapshotMeta, StoredMembership, Vote},
 };
-use cluster::{found, listen, poll, serve, stop_all, until, write};
+use cluster::{Places, listen, serve, stop_all, until_metrics, write};
 
 mod changes;
 mod cluster;
@@ -43,7 +44,6 @@ mod released;
 mod rollback;
 mod shared_uplinks;
 mod simulated_cluster;
-mod simulated_network;
 mod small_disk;
 
 /// Echoes each command and keeps the last one. Blocks while it is held.
@@ -65,7 +65,10 @@ impl Machine for Echo {
     type Frozen = ();
 
     fn apply(&self, _index: u64, command: Bytes) -> Bytes {
-        tokio::task::block_in_place(|| self.changed.wait_while(&mut self.held.lock(), |held| *held));
+        let is_held = *self.held.lock();
+        if is_held {
+            tokio::task::block_in_place(|| self.changed.wait_while(&mut self.held.lock(), |held| *held));
+        }
         self.last.lock().clone_from(&command);
         command
     }
@@ -97,11 +100,11 @@ async fn start(dir: &Path, membership: Membership) -> Result<Arc<Node<Echo>>, St
 }
 
 async fn stop(node: Arc<Node<Echo>>) {
-    node.shutdown(Duration::from_secs(10)).await;
+    node.shutdown(DEADLINE).await;
 }
 
 async fn echoes(node: &Node<Echo>) {
-    until(node, "it leads", |metrics| metrics.state == ServerState::Leader).await;
+    until_metrics(node, "it leads", |metrics| metrics.state == ServerState::Leader).await;
     assert_eq!(node.write(Bytes::from_static(b"hello")).await.unwrap(), "hello");
 }
 
@@ -174,7 +177,9 @@ async fn a_changed_list_of_initial_peers_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_are_refused_while_too_many_wait_to_be_applied() {
     let dir = tempfile::tempdir().unwrap();
-    let node = start(dir.path(), founder(&[URL])).await.unwrap();
+    // The time that a write may take follows this timeout.
+    let config = NodeConfig { election_timeout: DEADLINE, ..config("own", URL, founder(&[URL]), dir.path()) };
+    let node = Node::<Echo>::start(config, Arc::default()).await.unwrap();
     echoes(&node).await;
     node.machine().hold(true);
     let write = || node.write(Bytes::from_static(b"w"));
@@ -184,13 +189,13 @@ async fn writes_are_refused_while_too_many_wait_to_be_applied() {
         waiting.spawn(async move { node.write(Bytes::from_static(b"w")).await });
     }
     // An admitted write waits with the others.
-    let busy = async || matches!(write().now_or_never(), Some(Err(WriteError::Busy))).then_some(());
-    poll("writes are refused while the state is behind", busy).await;
+    let busy = async || matches!(write().now_or_never(), Some(Err(WriteError::Busy)));
+    until("writes are refused while the state is behind", busy).await;
     node.machine().hold(false);
     while let Some(written) = waiting.join_next().await {
         assert_eq!(written.unwrap().unwrap(), "w");
     }
-    poll("writes are taken again", async || {
+    until("writes are taken again", async || {
         write().await.inspect_err(|refused| assert!(matches!(refused, WriteError::Busy), "{refused}")).ok()
     })
     .await;
@@ -211,9 +216,7 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
     let writer = node.clone();
     let written = tokio::spawn(async move { writer.write(Bytes::from_static(b"w")).await });
     // This thread is outside the runtime.
-    while !disk.stalls() {
-        std::thread::yield_now();
-    }
+    block_until("the flush hangs", || disk.stalls());
     let (tell, told) = std::sync::mpsc::channel();
     watchdog::spawn_disk_watchdog(&node, move |reason| tell.send(reason).unwrap()).unwrap();
     // Blocks the runtime's only thread until the flush ends, as an inline flush would.
@@ -221,9 +224,7 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
     let held = tokio::spawn(async move {
         let reason = told.recv().unwrap();
         hanging.resume();
-        while flushing.log.lock().as_ref().unwrap().flush_age().is_some() {
-            std::thread::yield_now();
-        }
+        block_until("the flush ends", || flushing.log.lock().as_ref().unwrap().flush_age().is_none());
         reason
     });
     assert!(held.await.unwrap().contains("hangs"));
@@ -299,9 +300,7 @@ async fn a_member_keeps_its_promise_across_a_restart_with_a_shorter_timeout() {
         stop(node).await;
         took
     };
-    // The paused clock leaves out the real time of the start, which counts too.
-    let real = Instant::now();
-    assert!(time_to_start().await + real.elapsed() >= Duration::from_secs(2));
+    assert!(time_to_start().await >= Duration::from_secs(2));
     assert!(time_to_start().await < Duration::from_secs(2), "that promise has ended");
 }
 

@@ -55,6 +55,10 @@ async fn connect(tls: Option<TlsConnector>, uri: Uri) -> io::Result<Io> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let encrypted = uri.scheme() == Some(&http::uri::Scheme::HTTPS);
     let port = uri.port_u16().unwrap_or(if encrypted { 443 } else { 80 });
+    if let Some(connecting) = crate::host::with(|simulated| simulated.connect(port)) {
+        let stream: Box<dyn Stream> = Box::new(connecting.await?);
+        return Ok(Io(TokioIo::new(stream), None));
+    }
     let tcp = TcpStream::connect((host, port)).await?;
     tcp.set_nodelay(true)?;
     let endpoints = Endpoints { local: tcp.local_addr()?, remote: tcp.peer_addr()? };
@@ -68,7 +72,7 @@ async fn connect(tls: Option<TlsConnector>, uri: Uri) -> io::Result<Io> {
     } else {
         Box::new(tcp)
     };
-    Ok(Io(TokioIo::new(stream), endpoints))
+    Ok(Io(TokioIo::new(stream), Some(endpoints)))
 }
 
 impl Service<Uri> for Connector {
@@ -104,8 +108,8 @@ impl Endpoints {
     }
 }
 
-/// An open connection.
-pub struct Io(TokioIo<Box<dyn Stream>>, Endpoints);
+/// An open connection. A simulated one has no endpoints.
+pub struct Io(TokioIo<Box<dyn Stream>>, Option<Endpoints>);
 
 impl fmt::Debug for Io {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,7 +119,10 @@ impl fmt::Debug for Io {
 
 impl Connection for Io {
     fn connected(&self) -> Connected {
-        Connected::new().extra(self.1)
+        match self.1 {
+            Some(endpoints) => Connected::new().extra(endpoints),
+            None => Connected::new(),
+        }
     }
 }
 

@@ -8,10 +8,11 @@ fn halfway(metrics: &RaftMetrics<Types>) -> bool {
     metrics.membership_config.membership().get_joint_config().len() > 1
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_next_leader_finishes_an_interrupted_membership_change() {
     let dir = tempfile::tempdir().unwrap();
-    let mut nodes = found(dir.path(), 5).await;
+    let places = Places::found(dir.path(), 5).await;
+    let mut nodes = places.nodes();
     // The first leader may not last. One that commits a write has a majority, and takes changes.
     let (leader, _) = write(&nodes, "w").await;
     let old = nodes.remove(leader);
@@ -23,12 +24,12 @@ async fn the_next_leader_finishes_an_interrupted_membership_change() {
     let change = ChangeMembers::RemoveVoters(gone.clone());
     assert!(old.raft.change_membership(change, false).now_or_never().is_none());
     for node in &nodes {
-        until(node, "the first step arrives", halfway).await;
+        until_metrics(node, "the first step arrives", halfway).await;
     }
     stop(other).await;
     stop(old).await;
     for node in &nodes {
-        until(node, "the second step", |metrics| {
+        until_metrics(node, "the second step", |metrics| {
             let membership = metrics.membership_config.membership();
             !halfway(metrics) && gone.iter().all(|node| membership.get_node(node).is_none())
         })
@@ -37,10 +38,16 @@ async fn the_next_leader_finishes_an_interrupted_membership_change() {
     stop_all(nodes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_another_cluster_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let (one, other) = (found(dir.path(), 1).await.remove(0), found(dir.path(), 1).await.remove(0));
+    let places = Places::nearby(2);
+    let alone = |place: usize| NodeConfig {
+        membership: founder(&[&places.urls[place]]),
+        ..places.founder(place, dir.path())
+    };
+    let one = places.start(0, alone(0)).await;
+    let other = places.start(1, alone(1)).await;
     echoes(&one).await;
     let (node, url) = (other.identity.node(), other.identity.name());
     let refused = one.add_member(node, &url, true).await.unwrap_err().to_string();

@@ -86,7 +86,7 @@ impl Member {
 
     async fn stop(&self) {
         self.server.abort();
-        self.node.shutdown(Duration::from_secs(60)).await;
+        self.node.shutdown(DEADLINE).await;
     }
 
     /// Starts the stopped member again.
@@ -94,7 +94,7 @@ impl Member {
         let Self { node, disk, config, .. } = self;
         drop(node);
         let address = config.url.trim_start_matches("http://").to_owned();
-        let listener = poll("the port is free", async || TcpListener::bind(&address).await.ok()).await;
+        let listener = until("the port is free", async || TcpListener::bind(&address).await.ok()).await;
         Self::start(config, disk, limits(), listener).await
     }
 
@@ -104,11 +104,11 @@ impl Member {
             Ok(()) => self.node.write(command.clone()).await.ok().map(|_| Ok(())),
             Err(no_room) => Some(Err(no_room)),
         };
-        poll("a write is answered", attempt).await
+        until("a write is answered", attempt).await
     }
 
     async fn write_with_room(&self, command: Bytes) {
-        poll("there is room", async || self.write(command.clone()).await.ok()).await;
+        until("there is room", async || self.write(command.clone()).await.ok()).await;
     }
 
     async fn until_level_with(&self, leader: &Self) {
@@ -116,15 +116,15 @@ impl Member {
             Some(self.node.applied_next()) > leader.node.status().last_log_index
                 && self.node.machine.freeze() == leader.node.machine.freeze()
         };
-        poll("a member has the leader's state", async || is_level().then_some(())).await;
+        until("a member has the leader's state", async || is_level()).await;
     }
 
     async fn until_started(&self) {
-        poll("it has started", async || self.node.may_stand.load(SeqCst).then_some(())).await;
+        until("it has started", async || self.node.may_stand.load(SeqCst)).await;
     }
 
     async fn until_readable(&self) {
-        poll("a read", async || self.node.read_barrier(ReadPolicy::ReadIndex).await.ok()).await;
+        until("a read", async || self.node.read_barrier(ReadPolicy::ReadIndex).await.ok()).await;
     }
 }
 
@@ -153,14 +153,14 @@ async fn found_on(dir: &Path, disk_sizes: &[u64], limits: Limits) -> Vec<Member>
         let node = &members[leader].node;
         if let Ok((index, _)) = node.write_at(command(0, 1)).await {
             let is_applied = || members.iter().all(|member| member.node.applied_next() > index);
-            if poll("the write", async || (is_applied() || !node.leads()).then(|| node.leads())).await {
+            if until("the write", async || (is_applied() || !node.leads()).then(|| node.leads())).await {
                 return Some(leader);
             }
         }
         members.iter().for_each(|member| member.node.allow_candidacy(true));
         None
     };
-    let leader = poll("a leader that all follow", settle).await;
+    let leader = until("a leader that all follow", settle).await;
     members.swap(0, leader);
     members
 }
@@ -198,11 +198,14 @@ async fn the_disks_stay_within_their_bound_with_a_slow_follower_and_a_dead_one()
     members[2].disk.volume.nanos_per_byte.store(2000, SeqCst);
     write_drawn(&members[0], &mut random, 400 * UNIT).await;
     // The leader gives it up instead of slowing down to its pace.
-    let began = Instant::now();
-    while members[0].node.status().purged_index <= members[2].node.status().last_log_index {
-        assert!(began.elapsed() < Duration::from_secs(60), "the slow follower keeps the log from being cut");
-        write_drawn(&members[0], &mut random, 16 * UNIT).await;
-    }
+    until("the log is cut in spite of the slow follower", async || {
+        let is_cut = members[0].node.status().purged_index > members[2].node.status().last_log_index;
+        if !is_cut {
+            write_drawn(&members[0], &mut random, 16 * UNIT).await;
+        }
+        is_cut
+    })
+    .await;
     members[2].disk.volume.nanos_per_byte.store(0, SeqCst);
     members[2].until_level_with(&members[0]).await;
 
@@ -237,27 +240,27 @@ async fn the_log_waits_for_a_follower_that_receives_a_snapshot() {
     let take_snapshot = async || {
         leader.node.snapshot().await;
         let status = leader.node.status();
-        (status.snapshot_index == status.last_log_index).then_some(())
+        status.snapshot_index == status.last_log_index
     };
-    poll("a snapshot", take_snapshot).await;
+    until("a snapshot", take_snapshot).await;
     *away.disk.volume.blocked.lock() = Some("part");
     let back = away.restart().await;
     let sent =
         async || leader.node.network.laggards().after_snapshot(back.node.identity.node(), Duration::ZERO);
-    let after_snapshot = poll("a transfer begins", sent).await;
+    let after_snapshot = until("a transfer begins", sent).await;
 
     for _ in 0..36 {
         leader.write_with_room(command(0, VALUE_BYTES)).await;
     }
-    poll("a later snapshot", take_snapshot).await;
+    until("a later snapshot", take_snapshot).await;
     // Time for two looks of the keeper.
     tokio::time::sleep(Duration::from_millis(250)).await;
     assert!(leader.node.status().purged_index < Some(after_snapshot));
     *back.disk.volume.blocked.lock() = None;
     back.until_level_with(leader).await;
     assert_eq!(back.node.instruments.snapshots_received.get(), 1);
-    let is_cut = async || (leader.node.status().purged_index >= Some(after_snapshot)).then_some(());
-    poll("the log is cut after it", is_cut).await;
+    let is_cut = async || leader.node.status().purged_index >= Some(after_snapshot);
+    until("the log is cut after it", is_cut).await;
     members.push(back);
     stop_unfailed(&members).await;
 }
@@ -283,7 +286,7 @@ async fn a_disk_that_the_data_fills_refuses_puts_until_deletes_make_room() {
         let was_settled = is_settled();
         only.write(command(key, VALUE_BYTES)).await.err().filter(|_| was_settled && key >= 24)
     };
-    assert!(matches!(poll("a lasting refusal", fill).await, NoRoom::Here { .. }));
+    assert!(matches!(until("a lasting refusal", fill).await, NoRoom::Here { .. }));
     assert!(only.node.machine.freeze().len() < 30);
     only.until_readable().await;
     for key in 0..10 {
@@ -302,7 +305,7 @@ async fn a_snapshot_that_does_not_fit_stops_nobody() {
         only.write_with_room(command(key, VALUE_BYTES)).await;
     }
     only.disk.leave_free(8 * UNIT);
-    poll("a snapshot is left out", async || only.node.snapshot_progress().did_not_fit.then_some(())).await;
+    until("a snapshot is left out", async || only.node.snapshot_progress().did_not_fit).await;
     assert!(only.write(command(20, 1)).await.is_err());
     assert!(only.node.backup().await.unwrap_err().to_string().contains("no room"));
     only.until_readable().await;
@@ -320,7 +323,7 @@ async fn writes_need_room_at_a_majority() {
     let leader = &members[0];
     let fill = async |member: &Member, free| {
         member.disk.leave_free(free);
-        poll("it notices", async || member.node.space.check_own_room().err()).await;
+        until("it notices", async || member.node.space.check_own_room().err()).await;
     };
     fill(&members[1], 8 * UNIT).await;
     // More than that follower could hold.
@@ -328,7 +331,7 @@ async fn writes_need_room_at_a_majority() {
         leader.write_with_room(command(key, VALUE_BYTES)).await;
     }
     fill(&members[2], 12 * UNIT).await;
-    let refusal = poll("the leader learns of it", async || leader.node.check_room(1, true).err()).await;
+    let refusal = until("the leader learns of it", async || leader.node.check_room(1, true).err()).await;
     assert_eq!(refusal, NoRoom::Followers);
     leader.write(command(0, 0)).await.unwrap();
     leader.until_readable().await;
@@ -361,7 +364,7 @@ async fn writes_whose_clients_have_left_count_until_they_are_committed() {
     }
     assert!(matches!(late, Some(Err(WriteError::Busy))), "{late:?}");
     assert!(uncommitted <= 32 * UNIT, "{uncommitted} bytes are appended");
-    poll("all is committed", async || (leader.node.space.uncommitted_bytes() == 0).then_some(())).await;
+    until("all is committed", async || leader.node.space.uncommitted_bytes() == 0).await;
     // Alone, a write may be larger than the bound.
     leader.write_with_room(command(0, 33 * VALUE_BYTES)).await;
     stop_unfailed(&members).await;
@@ -389,7 +392,7 @@ async fn a_log_that_has_filled_its_disk_is_read_and_then_cut() {
     let new = old.restart().await;
     new.until_readable().await;
     assert!(new.node.applied_next() >= index && new.node.machine.freeze() == state);
-    poll("the log is cut", async || (new.disk.volume.used.load(SeqCst) < 16 * UNIT).then_some(())).await;
+    until("the log is cut", async || new.disk.volume.used.load(SeqCst) < 16 * UNIT).await;
     new.write_with_room(command(0, VALUE_BYTES)).await;
     let state = new.node.machine.freeze();
     new.stop().await;
@@ -411,6 +414,6 @@ async fn a_start_makes_room_for_itself_on_a_full_disk() {
     member.until_readable().await;
     assert!(!has_ballast(&member));
     member.disk.leave_free(AMPLE);
-    poll("the ballast is back", async || has_ballast(&member).then_some(())).await;
+    until("the ballast is back", async || has_ballast(&member)).await;
     stop_unfailed(&[member]).await;
 }

@@ -7,7 +7,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::*;
+use super::{
+    cluster::{finish_flushes, upgrade},
+    *,
+};
 use crate::network::connector::PeerConnector;
 
 const SLOW_BYTES_PER_SECOND: u32 = 16_000;
@@ -80,9 +83,7 @@ impl Growing {
         let this = Self { hosts: Hosts::default(), dir: tempfile::tempdir().unwrap() };
         tokio::spawn(hold_clock_for_flushes(this.hosts.clone()));
         this.start("leader", Membership::Founder(vec![url(0)]), Link::Fast).await;
-        while this.leader().write("first".into()).await.is_err() {
-            sleep(SECOND).await;
-        }
+        until("a first write", async || this.leader().write("first".into()).await).await;
         this
     }
 
@@ -90,9 +91,8 @@ impl Growing {
         let host = self.hosts.lock().len();
         let hosts = self.hosts.clone();
         let mut dial = PeerConnector::default();
-        dial.simulated = Some(Arc::new(move |address: &str| {
-            let to: usize = address.trim_start_matches("member:").parse().unwrap();
-            std::future::ready(connect(hosts.lock()[to].clone())).boxed()
+        dial.simulated = Some(Arc::new(move |port: u16| {
+            std::future::ready(Ok(connect(hosts.lock()[usize::from(port)].clone()))).boxed()
         }));
         let config = NodeConfig {
             dial,
@@ -156,7 +156,8 @@ impl Growing {
 
 fn connect(to: Host) -> DuplexStream {
     let (near, near_wire) = duplex(64 << 10);
-    let (mut far, far_wire) = duplex(64 << 10);
+    let (far, far_wire) = duplex(64 << 10);
+    tokio::spawn(upgrade(far, to.node));
     tokio::spawn(async move {
         let (near_in, mut near_out) = split(near_wire);
         let (mut far_in, far_out) = split(far_wire);
@@ -164,15 +165,6 @@ fn connect(to: Host) -> DuplexStream {
             _ = carry(near_in, far_out, &to.link) => {}
             _ = tokio::io::copy(&mut far_in, &mut near_out) => {}
         }
-    });
-    tokio::spawn(async move {
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(far.read_u8().await?);
-        }
-        far.write_all(b"HTTP/1.1 101 Switching Protocols\r\n\r\n").await?;
-        to.node.serve_peer(far, Arc::new(NoApplication)).await;
-        io::Result::Ok(())
     });
     near
 }
@@ -198,15 +190,11 @@ async fn carry(
     Ok(())
 }
 
-/// A paused clock jumps ahead whenever the runtime has nothing to do, also while a log's thread is at work.
 async fn hold_clock_for_flushes(hosts: Hosts) {
-    let is_flushing = |host: &Host| host.node.log.lock().as_ref().is_some_and(LogHandle::is_flushing);
     loop {
         sleep(Duration::from_millis(50)).await;
-        while hosts.lock().iter().any(is_flushing) {
-            tokio::task::yield_now().await;
-            std::thread::yield_now();
-        }
+        let nodes: Vec<_> = hosts.lock().iter().map(|host| host.node.clone()).collect();
+        finish_flushes(&nodes).await;
     }
 }
 

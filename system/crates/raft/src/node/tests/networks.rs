@@ -1,5 +1,6 @@
 //! The cluster serves whenever a majority can reach each other, and stays linearizable. The time is simulated.
 
+use queuebench_simulation::network::Losses;
 use rand::{RngExt as _, SeedableRng as _, seq::IndexedRandom as _, seq::SliceRandom as _};
 use rand_pcg::Pcg64Mcg;
 use tokio::time::sleep;
@@ -7,7 +8,6 @@ use tokio::time::sleep;
 use super::{
     shared_uplinks::time_to_store,
     simulated_cluster::{Call, SimulatedCluster},
-    simulated_network::Losses,
     *,
 };
 use crate::timing::ELECTION_TIMEOUT;

@@ -22,20 +22,22 @@ fn released_config(dir: &Path, member: usize, detours: BTreeMap<String, String>)
     NodeConfig { detours, ..config(name, &urls[member], Membership::Founder(urls.clone()), &dir.join(name)) }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_start_from_the_data_of_the_first_release() {
     let dir = tempfile::tempdir().unwrap();
     unpack(dir.path());
-    let (listeners, actual) = listen(3).await;
-    let detours: BTreeMap<_, _> = urls().into_iter().zip(actual).collect();
+    let places = Places::nearby(3);
+    let detours: BTreeMap<_, _> = urls().into_iter().zip(places.urls.clone()).collect();
     let mut nodes = Vec::new();
-    for (member, listener) in listeners.into_iter().enumerate() {
-        let node =
-            Node::start(released_config(dir.path(), member, detours.clone()), Arc::default()).await.unwrap();
+    for member in 0..3 {
+        let config = NodeConfig {
+            dial: places.connector(member),
+            ..released_config(dir.path(), member, detours.clone())
+        };
+        let node = places.start(member, config).await;
         let status = node.status();
         assert_eq!((status.snapshot_index, status.last_log_term), (Some(299), Some(1)));
         assert_eq!(status.members.iter().map(|member| &*member.name).collect::<Vec<_>>(), NAMES);
-        serve(listener, node.clone());
         nodes.push(node);
     }
     let last = nodes[0].status().last_log_index.unwrap();
@@ -44,7 +46,8 @@ async fn members_start_from_the_data_of_the_first_release() {
     let index = nodes[leader].status().last_log_index.unwrap();
     assert!(index >= last + 2, "a new leader's first entry comes before it");
     for node in &nodes {
-        until(node, "the write", |metrics| metrics.last_applied.is_some_and(|id| id.index >= index)).await;
+        until_metrics(node, "the write", |metrics| metrics.last_applied.is_some_and(|id| id.index >= index))
+            .await;
         assert_eq!(*node.machine.last.lock(), "more");
     }
     stop_all(nodes).await;

@@ -2,49 +2,30 @@
 
 use std::{fs, process::Command};
 
-use tokio::{net::TcpListener, task::JoinHandle};
-
 use super::*;
 
 /// Three members that can be stopped and started again.
 struct Members {
     dir: tempfile::TempDir,
-    urls: Vec<String>,
-    nodes: Vec<Option<Arc<Node<Echo>>>>,
-    serving: Vec<Option<JoinHandle<()>>>,
+    places: Places<Echo>,
 }
 
 impl Members {
     async fn found() -> Self {
-        let (listeners, urls) = listen(3).await;
-        drop(listeners);
         let dir = tempfile::tempdir().unwrap();
-        let mut members = Self { dir, urls, nodes: vec![None, None, None], serving: vec![None, None, None] };
-        for member in 0..3 {
-            members.start(member).await;
-        }
-        members
+        Self { places: Places::found(dir.path(), 3).await, dir }
     }
 
     fn path(&self, member: usize) -> std::path::PathBuf {
         self.dir.path().join(member.to_string())
     }
 
-    async fn start(&mut self, member: usize) {
-        let url = &self.urls[member];
-        let listener = TcpListener::bind(url.trim_start_matches("http://")).await.unwrap();
-        let config = config(url, url, Membership::Founder(self.urls.clone()), &self.path(member));
-        let node = Node::start(config, Arc::new(Echo::default())).await.unwrap();
-        self.serving[member] = Some(serve(listener, node.clone()));
-        self.nodes[member] = Some(node);
+    async fn start(&self, member: usize) {
+        self.places.start(member, self.places.founder(member, self.dir.path())).await;
     }
 
-    async fn stop(&mut self, member: usize) {
-        if let Some(serving) = self.serving[member].take() {
-            serving.abort();
-            let _ = serving.await;
-        }
-        stop(self.nodes[member].take().unwrap()).await;
+    async fn stop(&self, member: usize) {
+        stop(self.places.take(member)).await;
     }
 
     fn copy(&self, from: &Path, to: &Path) {
@@ -52,32 +33,33 @@ impl Members {
         assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
     }
 
-    fn node(&self, member: usize) -> &Arc<Node<Echo>> {
-        self.nodes[member].as_ref().unwrap()
+    fn node(&self, member: usize) -> Arc<Node<Echo>> {
+        self.places.get(member)
     }
 
     /// Writes at the current leader and returns the index.
     async fn write(&self) -> u64 {
-        let running: Vec<_> = self.nodes.iter().flatten().cloned().collect();
-        write(&running, "w").await.1
+        write(&self.places.nodes(), "w").await.1
     }
 
     async fn refusal(&self, member: usize) -> String {
-        poll(&format!("member {member} is refused"), async || self.node(member).refusal()).await
+        until(&format!("member {member} is refused"), async || self.node(member).refusal()).await
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_lost_acknowledged_data_is_excluded() {
-    let mut members = Members::found().await;
+    let members = Members::found().await;
     members.write().await;
     let (own, copy) = (members.path(0), members.dir.path().join("copy"));
     members.stop(0).await;
     members.copy(&own, &copy);
     members.start(0).await;
     let index = members.write().await;
-    until(members.node(0), "the write", |metrics| metrics.last_applied.is_some_and(|id| id.index >= index))
-        .await;
+    until_metrics(&members.node(0), "the write", |metrics| {
+        metrics.last_applied.is_some_and(|id| id.index >= index)
+    })
+    .await;
     assert_eq!(members.node(0).refusal(), None);
 
     // An older copy: refused however often it starts.

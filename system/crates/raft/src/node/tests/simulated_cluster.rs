@@ -7,19 +7,17 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use queuebench_simulation::network::SimulatedNetwork;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep},
 };
 
-use super::{simulated_network::SimulatedNetwork, *};
-use crate::{network::connector::PeerConnector, space::Limits};
+use super::{cluster::FLUSH_TIME, *};
+use crate::space::Limits;
 
 /// Each member gets a write and two reads at this interval.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The clock waits for the logs' threads at this interval. A flush seems to take that long at most.
-const FLUSH_TIME: Duration = Duration::from_millis(5);
 
 /// Every write, by its index.
 #[derive(Default)]
@@ -109,35 +107,29 @@ pub(super) struct SimulatedCluster {
     large_writes: u8,
     clients: AbortHandle,
     tasks: JoinSet<()>,
+    _places: Places<Register>,
     _dir: tempfile::TempDir,
 }
 
 impl SimulatedCluster {
     /// Starts a member for each election timeout, and their clients. The runtime's clock must be paused.
     pub(super) async fn start(elections: &[Duration], round_trip: Duration, seed: u64) -> Self {
-        let size = elections.len();
         let dir = tempfile::tempdir().unwrap();
-        let network = SimulatedNetwork::new(size, round_trip, seed);
-        let urls: Vec<String> = (0..size).map(|member| format!("http://member:{member}")).collect();
-        let started: Arc<Mutex<Vec<Arc<Node<Register>>>>> = Arc::default();
-        let mut tasks = JoinSet::new();
-        tasks.spawn(hold_clock_for_flushes(Arc::clone(&started)));
-        for (member, url) in urls.iter().enumerate() {
-            let config = NodeConfig {
-                election_timeout: elections[member],
-                dial: connector(&network, member, Arc::downgrade(&started)),
-                ..config(url, url, Membership::Founder(urls.clone()), &dir.path().join(member.to_string()))
-            };
+        let places = Places::new(elections.len(), round_trip, seed);
+        for (member, election) in elections.iter().enumerate() {
+            let config = NodeConfig { election_timeout: *election, ..places.founder(member, dir.path()) };
             // A register cannot be written to a snapshot.
             let limits = Limits { step: 1 << 40, ..Limits::new(config.segment_bytes) };
             let disk = Arc::new(MemoryDisk::default());
             let node = Node::start_within(config, Arc::default(), disk, limits).await.unwrap();
-            started.lock().push(node);
+            places.put(member, node);
         }
-        let nodes = started.lock().clone();
+        let nodes = places.nodes();
+        let network = places.network.clone();
+        let mut tasks = JoinSet::new();
         let history = Arc::default();
         let clients = tasks.spawn(call_all(nodes.clone(), Arc::clone(&history)));
-        Self { nodes, network, history, large_writes: 0, clients, tasks, _dir: dir }
+        Self { nodes, network, history, large_writes: 0, clients, tasks, _places: places, _dir: dir }
     }
 
     /// How long it takes until a call that begins from now on succeeds. `None` after `limit`.
@@ -220,54 +212,6 @@ impl SimulatedCluster {
             node.shutdown(Duration::from_secs(10)).await;
         }
         violations
-    }
-}
-
-type Members = Mutex<Vec<Arc<Node<Register>>>>;
-
-fn connector(
-    network: &Arc<SimulatedNetwork>,
-    from: usize,
-    members: std::sync::Weak<Members>,
-) -> PeerConnector {
-    let network = Arc::clone(network);
-    let dial = move |address: &str| {
-        let to: usize = address.trim_start_matches("member:").parse().unwrap();
-        let network = Arc::clone(&network);
-        let members = members.clone();
-        async move {
-            let (near, mut far) = network.connect(from, to).await;
-            let node = members.upgrade().and_then(|members| members.lock().get(to).cloned());
-            tokio::spawn(async move {
-                let mut head = Vec::new();
-                while !head.ends_with(b"\r\n\r\n") {
-                    head.push(far.read_u8().await.ok()?);
-                }
-                let node = node?;
-                far.write_all(b"HTTP/1.1 101 Switching Protocols\r\n\r\n").await.ok()?;
-                node.serve_peer(far, Arc::new(NoApplication)).await;
-                Some(())
-            });
-            near
-        }
-        .boxed()
-    };
-    let mut connector = PeerConnector::default();
-    connector.simulated = Some(Arc::new(dial));
-    connector
-}
-
-/// A paused clock jumps ahead whenever the runtime has nothing to do, also while a log's thread is at work.
-async fn hold_clock_for_flushes(members: Arc<Members>) {
-    let is_flushing =
-        |node: &Arc<Node<Register>>| node.log.lock().as_ref().is_some_and(LogHandle::is_flushing);
-    loop {
-        sleep(FLUSH_TIME).await;
-        while members.lock().iter().any(is_flushing) {
-            // A leader leaves it to a task to wake its log's thread.
-            tokio::task::yield_now().await;
-            std::thread::yield_now();
-        }
     }
 }
 

@@ -63,7 +63,7 @@ impl DiskFile for SmallFile {
         };
         let takes = || Duration::from_nanos(volume.nanos_per_byte.load(SeqCst) * bytes.len() as u64);
         // The limit lets the process end after a failed test.
-        while (is_blocked() || began.elapsed() < takes()) && began.elapsed() < Duration::from_secs(60) {
+        while (is_blocked() || began.elapsed() < takes()) && began.elapsed() < DEADLINE {
             std::thread::sleep(Duration::from_millis(2));
         }
         let mut content = self.content.lock();

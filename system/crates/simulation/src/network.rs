@@ -3,14 +3,21 @@
 //! All that a member sends leaves through one queue of any length. So a heartbeat waits behind what is in that queue.
 //! All that a member receives passes another such queue.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64Mcg;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split},
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until},
 };
 
@@ -22,12 +29,14 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// A packet holds what its uplink sends in `PACKET_TIME`, within these sizes. Small ones would only cost time on a fast link.
 const PACKET_BYTES: [usize; 3] = [16 << 10, 4 << 10, 1_500];
 const PACKET_TIME: Duration = Duration::from_millis(10);
+/// More than any heartbeat, vote or handshake.
+const LARGE_BYTES: usize = 4096;
 
 /// The share of packets that are lost on each way: `loss[from][to]`. With 1, the way is cut.
-pub(super) type Losses = Vec<Vec<f64>>;
+pub type Losses = Vec<Vec<f64>>;
 
 /// The link through which one member sends, or receives.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 struct Link {
     bytes_per_second: f64,
     busy_until: Instant,
@@ -52,16 +61,68 @@ impl Link {
     }
 }
 
-pub(super) struct SimulatedNetwork {
+/// The connections that one member opens to another. What is held back arrives later, on the same connection.
+#[derive(Debug, Default)]
+pub struct Route {
+    /// Holds back what the opening member sends.
+    pub hold_requests: watch::Sender<bool>,
+    /// Holds back what the other member sends.
+    pub hold_answers: watch::Sender<bool>,
+    /// Holds back only large requests, so that heartbeats and votes pass and large entries do not.
+    pub hold_large_requests: watch::Sender<bool>,
+    carried_bytes: AtomicUsize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Requests,
+    Answers,
+}
+
+impl Route {
+    /// The bytes that were sent, in both directions.
+    pub fn carried_bytes(&self) -> usize {
+        self.carried_bytes.load(Relaxed)
+    }
+
+    /// Waits until so many bytes are not held back.
+    async fn admit(&self, direction: Direction, bytes: usize) {
+        if direction == Direction::Answers {
+            until_released(&self.hold_answers).await;
+        } else {
+            until_released(&self.hold_requests).await;
+            if bytes > LARGE_BYTES {
+                until_released(&self.hold_large_requests).await;
+            }
+        }
+        self.carried_bytes.fetch_add(bytes, Relaxed);
+    }
+}
+
+async fn until_released(hold: &watch::Sender<bool>) {
+    let is_held = *hold.borrow();
+    if is_held {
+        // The sender is borrowed, so the wait cannot fail.
+        let _ = hold.subscribe().wait_for(|is_held| !is_held).await;
+    }
+}
+
+/// The network between some members, which are numbered from 0.
+#[derive(Debug)]
+pub struct SimulatedNetwork {
     round_trip: Duration,
-    pub(super) loss: Mutex<Losses>,
+    /// What is lost from now on.
+    pub loss: Mutex<Losses>,
+    lost_packets: AtomicUsize,
+    routes: Mutex<BTreeMap<(usize, usize), Arc<Route>>>,
     uplinks: Mutex<Vec<Link>>,
     downlinks: Mutex<Vec<Link>>,
     random: Mutex<Pcg64Mcg>,
 }
 
 impl SimulatedNetwork {
-    pub(super) fn new(members: usize, round_trip: Duration, seed: u64) -> Arc<Self> {
+    /// A network without losses and limits. `seed` decides which packets a loss hits.
+    pub fn new(members: usize, round_trip: Duration, seed: u64) -> Arc<Self> {
         let loss = Mutex::new(vec![vec![0.0; members]; members]);
         let link = Link {
             bytes_per_second: f64::INFINITY,
@@ -72,33 +133,51 @@ impl SimulatedNetwork {
         let uplinks = Mutex::new(vec![link.clone(); members]);
         let downlinks = Mutex::new(vec![link; members]);
         let random = Mutex::new(Pcg64Mcg::seed_from_u64(seed));
-        Arc::new(Self { round_trip, loss, uplinks, downlinks, random })
+        Arc::new(Self {
+            round_trip,
+            loss,
+            lost_packets: AtomicUsize::new(0),
+            routes: Mutex::default(),
+            uplinks,
+            downlinks,
+            random,
+        })
+    }
+
+    /// The connections that `from` opens to `to`.
+    pub fn route(&self, from: usize, to: usize) -> Arc<Route> {
+        self.routes.lock().entry((from, to)).or_default().clone()
+    }
+
+    /// How many packets were lost so far.
+    pub fn lost_packets(&self) -> usize {
+        self.lost_packets.load(Relaxed)
     }
 
     /// Limits what each member can send, to all others together.
-    pub(super) fn set_megabits_per_second(&self, megabits: u32) {
+    pub fn set_megabits_per_second(&self, megabits: u32) {
         for uplink in self.uplinks.lock().iter_mut() {
             uplink.bytes_per_second = f64::from(megabits) * 125_000.0;
         }
     }
 
     /// Limits what one member can receive.
-    pub(super) fn set_downlink(&self, member: usize, megabits: u32) {
+    pub fn set_downlink(&self, member: usize, megabits: u32) {
         self.downlinks.lock()[member].bytes_per_second = f64::from(megabits) * 125_000.0;
     }
 
     /// How long a member needs to send so many bytes.
-    pub(super) fn time_for(&self, from: usize, bytes: usize) -> Duration {
+    pub fn time_for(&self, from: usize, bytes: usize) -> Duration {
         self.uplinks.lock()[from].time_for(bytes)
     }
 
     /// The longest time that a packet has spent in a member's uplink.
-    pub(super) fn longest_wait(&self, from: usize) -> Duration {
+    pub fn longest_wait(&self, from: usize) -> Duration {
         self.uplinks.lock()[from].longest_wait
     }
 
     /// The bytes that all members have sent.
-    pub(super) fn sent_bytes(&self) -> usize {
+    pub fn sent_bytes(&self) -> usize {
         self.uplinks.lock().iter().map(|uplink| uplink.sent_bytes).sum()
     }
 
@@ -114,11 +193,15 @@ impl SimulatedNetwork {
     }
 
     fn passes(&self, from: usize, to: usize) -> bool {
-        !self.random.lock().random_bool(self.loss.lock()[from][to])
+        let is_lost = self.random.lock().random_bool(self.loss.lock()[from][to]);
+        if is_lost {
+            self.lost_packets.fetch_add(1, Relaxed);
+        }
+        !is_lost
     }
 
     /// Returns the ends of `from` and of `to`.
-    pub(super) async fn connect(self: &Arc<Self>, from: usize, to: usize) -> (DuplexStream, DuplexStream) {
+    pub async fn connect(self: &Arc<Self>, from: usize, to: usize) -> (DuplexStream, DuplexStream) {
         let mut wait = SYN_RETRANSMISSION;
         while !(self.passes(from, to) && self.passes(to, from)) {
             sleep(wait).await;
@@ -129,8 +212,8 @@ impl SimulatedNetwork {
         let (far, far_wire) = duplex(BUFFER_BYTES);
         let (near_in, near_out) = split(near_wire);
         let (far_in, far_out) = split(far_wire);
-        tokio::spawn(Arc::clone(self).carry(from, to, near_in, far_out));
-        tokio::spawn(Arc::clone(self).carry(to, from, far_in, near_out));
+        tokio::spawn(Arc::clone(self).carry(from, to, Direction::Requests, near_in, far_out));
+        tokio::spawn(Arc::clone(self).carry(to, from, Direction::Answers, far_in, near_out));
         (near, far)
     }
 
@@ -139,15 +222,19 @@ impl SimulatedNetwork {
         self: Arc<Self>,
         from: usize,
         to: usize,
+        direction: Direction,
         mut source: ReadHalf<DuplexStream>,
         mut sink: WriteHalf<DuplexStream>,
     ) {
+        let route =
+            if direction == Direction::Requests { self.route(from, to) } else { self.route(to, from) };
         let (packets, mut in_flight) = mpsc::unbounded_channel();
         let send = async {
             let mut buffer = vec![0; PACKET_BYTES[0]];
             loop {
                 // An empty packet closes the connection.
                 let length = source.read(&mut buffer).await.unwrap_or(0);
+                route.admit(direction, length).await;
                 let has_passed = self.passes(from, to);
                 let send = |bytes: &[u8]| {
                     packets.send((bytes.to_vec(), self.enqueue(from, to, bytes.len()), has_passed))
