@@ -48,28 +48,32 @@ mod tests {
     use std::time::Duration;
 
     use jiff::Timestamp;
+    use queuebench_simulation::simulate;
+    use queuebench_waiting::{DEADLINE, until};
 
     use crate::{
         ClusterKit,
         command::{Command, Operation},
-        kit::tests::{options, until},
+        kit::tests::options,
     };
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_lease_ends_in_time_after_a_leader_whose_clock_was_ahead() {
-        let directory = tempfile::tempdir().unwrap();
-        let alone = || options(1, directory.path(), &[]);
-        let kit = ClusterKit::start(alone()).await.unwrap();
-        kit.wait_for_partitions(Duration::from_secs(20)).await.unwrap();
-        let tomorrow = Timestamp::now() + Duration::from_secs(86_400);
-        let ahead = Command::new(tomorrow, Operation::DeleteCustomData("a".to_owned()));
-        kit.0.raft.write(serde_json::to_vec(&ahead).unwrap().into()).await.unwrap();
-        kit.stop().await;
-        drop(kit);
-        let kit = ClusterKit::start(alone()).await.unwrap();
-        kit.grant_lease("l", "o", Duration::from_millis(200)).await.unwrap();
-        assert!(kit.read(|state| state.clock()) >= tomorrow);
-        until("the lease ends", || kit.read(|state| state.leases().lease("l").is_none())).await;
-        kit.stop().await;
+    #[test]
+    fn a_lease_ends_in_time_after_a_leader_whose_clock_was_ahead() {
+        simulate(async {
+            let directory = tempfile::tempdir().unwrap();
+            let alone = || options(1, directory.path(), &[]);
+            let kit = ClusterKit::start(alone()).await.unwrap();
+            kit.wait_for_partitions(DEADLINE).await.unwrap();
+            let tomorrow = Timestamp::now() + Duration::from_secs(86_400);
+            let ahead = Command::new(tomorrow, Operation::DeleteCustomData("a".to_owned()));
+            kit.0.raft.write(serde_json::to_vec(&ahead).unwrap().into()).await.unwrap();
+            kit.stop().await;
+            drop(kit);
+            let kit = ClusterKit::start(alone()).await.unwrap();
+            kit.grant_lease("l", "o", Duration::from_millis(200)).await.unwrap();
+            assert!(kit.read(|state| state.clock()) >= tomorrow);
+            until("the lease ends", async || kit.read(|state| state.leases().lease("l").is_none())).await;
+            kit.stop().await;
+        });
     }
 }
