@@ -22,6 +22,7 @@ use queuebench_raft::{
     log::{LogConfig, LogStore, OpenError},
     types::Types,
 };
+use queuebench_waiting::{DEADLINE, block_until};
 
 use crate::storage::support::{Entry, Id, Vote, append, block_on, entries, entry, id, open, small_log, vote};
 
@@ -289,16 +290,14 @@ fn a_single_writer_flushes_inline_and_sees_a_disk_failure() {
     let disk = MemoryDisk::new();
     let config = LogConfig { in_place: true, segment_bytes: 1 << 16, ..small_log() };
     let (mut log, handle) = LogStore::open(Arc::new(disk.clone()), config).unwrap();
-    // Whether appending this entry returns to the caller while the disk hangs.
-    let returns_early = |log: &mut LogStore, index| {
+    // Whether appending this entry returns to the caller while the disk hangs, which it does for `stall` at most.
+    let returns_early = |log: &mut LogStore, index, stall| {
         disk.fail_now(Fault::Stall);
         let (back, is_back) = mpsc::channel();
         let disk = disk.clone();
         let watch = thread::spawn(move || {
-            while !disk.stalls() {
-                thread::yield_now();
-            }
-            let free = is_back.recv_timeout(Duration::from_millis(500)).is_ok();
+            block_until("the flush hangs", || disk.stalls());
+            let free = is_back.recv_timeout(stall).is_ok();
             disk.resume();
             free
         });
@@ -318,16 +317,15 @@ fn a_single_writer_flushes_inline_and_sees_a_disk_failure() {
             }
         });
     };
-    assert!(returns_early(&mut log, 0), "the first flush ran inline");
+    assert!(returns_early(&mut log, 0, DEADLINE), "the first flush ran inline");
     let mut next = 1;
     // More than once: where the machine is busy, a flush may look slow.
-    let waits = (0..20).any(|_| {
+    block_until("a single writer flushes inline", || {
         append_alone(&mut log, &mut next);
         next += 1;
-        !returns_early(&mut log, next - 1)
+        !returns_early(&mut log, next - 1, Duration::from_millis(200))
     });
-    assert!(waits, "a single writer never flushed inline");
-    assert!(returns_early(&mut log, next), "a slow disk was flushed inline");
+    assert!(returns_early(&mut log, next, DEADLINE), "a slow disk was flushed inline");
     next += 1;
     append_alone(&mut log, &mut next);
     block_on(async {
@@ -355,8 +353,8 @@ fn one_flush_covers_all_that_queued_during_the_one_before() {
             let (done, durable) = Types::oneshot();
             log.append([entry(1, index, 10)], IOFlushed::signal(done)).await.unwrap();
             waiting.push(durable);
-            while index == 1 && handle.flush_age().is_none() {
-                tokio::task::yield_now().await;
+            if index == 1 {
+                block_until("the first flush hangs", || disk.stalls());
             }
         }
         assert!(handle.flush_age().is_some());
@@ -382,9 +380,7 @@ fn a_disk_that_hangs_while_old_segments_are_removed_is_noticed() {
         // After the purge was written and flushed.
         disk.fail_at(disk.operations() + 3, Fault::Stall);
         log.purge(id(1, 50)).await.unwrap();
-        while !disk.stalls() {
-            tokio::task::yield_now().await;
-        }
+        block_until("the removal hangs", || disk.stalls());
         assert!(handle.flush_age().is_some());
         disk.resume();
         append(&mut log, vec![entry(1, 60, 10)]).await.unwrap();
