@@ -1,4 +1,6 @@
-//! Three real `kvnode` processes on loopback, killed, paused and refilled under load.
+//! The store as a whole: its members are killed, paused, cut off and refilled under load.
+//!
+//! Most tests run within `simulate`. The others need real processes or sockets, and do not depend on their speed.
 
 #![expect(clippy::print_stderr, reason = "helpers of tests fail the test, and say what they saw")]
 
@@ -13,7 +15,6 @@ mod grpc;
 mod healing;
 mod interface;
 mod kvctl;
-mod link;
 mod lost_disks;
 mod membership;
 mod operations;

@@ -10,4 +10,6 @@ mod cluster_simulation;
 mod common;
 #[cfg(feature = "kv")]
 mod kv_cluster;
+#[cfg(any(feature = "kv", feature = "cluster"))]
+mod process;
 mod storage;

@@ -1,24 +1,36 @@
-//! Starts, kills, pauses and queries a cluster of node processes.
+//! Starts, kills, pauses and queries a cluster of `kvnode` processes. They are simulated within `simulate`.
 
 use std::{
+    fs::File,
     path::PathBuf,
     process::{Command, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use clap::Parser as _;
+use futures_util::FutureExt as _;
 use http::{Method, StatusCode};
-use queuebench_kv::client::{HttpAnswer, HttpClient, HttpError};
-use queuebench_raft::tls::{TlsOptions, client};
+use queuebench_kv::{
+    client::{HttpAnswer, HttpClient, HttpError},
+    program,
+};
+use queuebench_raft::{
+    serve::Listener,
+    tls::{TlsOptions, client},
+};
+use queuebench_simulation::{Process, is_running as is_simulated, network, network::Route};
+use queuebench_waiting::{DEADLINE, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{ChildProcess, free_port, metric, wait_for, wall_clock};
-use crate::kv_cluster::link::Link;
+use crate::common::{ChildProcess, free_port, metric, wall_clock};
+use crate::process::{LONG_ELECTION_TIMEOUT, NodeProcess};
 
-/// Longest wait for a cluster to recover. Far above what an idle machine needs, so that a cluster that is short of
-/// CPU time does not fail a test.
-pub(crate) const HEAL: Duration = Duration::from_secs(60);
+/// How long a simulated client waits for a member that may never answer.
+const SILENCE: Duration = Duration::from_secs(2);
+const SEGMENT_BYTES: u64 = 1 << 20;
 
 pub(crate) struct Member {
     pub(crate) name: String,
@@ -29,7 +41,7 @@ pub(crate) struct Member {
     pub(crate) grpc_port: u16,
     port: u16,
     founders: Option<Vec<String>>,
-    process: Option<ChildProcess>,
+    process: Option<NodeProcess>,
     /// The `queuebench` of another release, which runs this member from its next start on in place of our `kvnode`.
     pub(crate) other_release: Option<PathBuf>,
 }
@@ -38,59 +50,63 @@ pub(crate) struct Member {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Routing {
     Direct,
-    /// Members reach one another through proxies that can be cut.
-    Links,
     /// Members are known by addresses under which clients do not reach them.
     Hidden,
 }
 
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
-    urls: Vec<String>,
     pub(crate) client: HttpClient,
     dir: TempDir,
     flags: Vec<String>,
-    /// Between each node and each peer, if links can be cut.
-    links: Vec<Vec<Link>>,
-    /// The library through which such a cluster's wall clocks are set.
+    /// The library through which the members' wall clocks are set, if they can be.
     clock: Option<String>,
 }
 
 impl Cluster {
-    /// `size` founders with a leader.
+    /// `size` founders that are ready.
     pub(crate) async fn start(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Routing::Direct, None).await
+        Self::prepare_as(size, flags, Routing::Direct, None).found().await
     }
 
     /// The same with TLS on all connections.
     pub(crate) async fn start_secure(size: usize, flags: &[&str], tls: &TlsOptions) -> Self {
-        Self::start_as(size, flags, Routing::Direct, Some(tls)).await
+        Self::prepare_as(size, flags, Routing::Direct, Some(tls)).found().await
     }
 
-    /// The same with every link between two nodes through a proxy that can cut it.
-    pub(crate) async fn start_with_links(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Routing::Links, None).await
+    /// The same with wall clocks that can be set, where the processes are real.
+    pub(crate) async fn start_with_clocks(size: usize, flags: &[&str]) -> Self {
+        let mut cluster = Self::prepare(size, flags);
+        if !is_simulated() {
+            cluster.clock = wall_clock::compile(cluster.dir.path());
+        }
+        for index in 0..size {
+            cluster.set_clock(index, 0);
+        }
+        cluster.found().await
     }
 
     /// The same, but only members can reach the advertised addresses, as with
     /// containers seen from outside.
     pub(crate) async fn start_hidden(size: usize, flags: &[&str]) -> Self {
-        Self::start_as(size, flags, Routing::Hidden, None).await
+        Self::prepare_as(size, flags, Routing::Hidden, None).found().await
     }
 
     /// `size` founders that do not run yet.
-    pub(crate) async fn prepare(size: usize, flags: &[&str]) -> Self {
-        Self::prepare_as(size, flags, Routing::Direct, None).await
+    pub(crate) fn prepare(size: usize, flags: &[&str]) -> Self {
+        Self::prepare_as(size, flags, Routing::Direct, None)
     }
 
-    async fn start_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
-        let mut cluster = Self::prepare_as(size, flags, routing, tls).await;
-        cluster.spawn_all();
-        cluster.leader().await;
-        cluster
+    async fn found(mut self) -> Self {
+        self.spawn_all();
+        for index in self.running() {
+            self.until_status(index, "/readyz", StatusCode::OK).await;
+        }
+        self.leader().await;
+        self
     }
 
-    async fn prepare_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
+    fn prepare_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
         let own = tls.map(|tls| client(&tls.authority, Some((&tls.certificates, &tls.key))).unwrap());
         let scheme = if tls.is_some() { "https" } else { "http" };
         let files = tls
@@ -99,38 +115,28 @@ impl Cluster {
         let files = files.map(|(flag, file)| format!("--tls-{flag}={}", file.display()));
         let mut cluster = Self {
             members: Vec::new(),
-            urls: Vec::new(),
             client: HttpClient::with_tls(own),
             dir: TempDir::new().unwrap(),
             flags: flags.iter().map(ToString::to_string).chain(files).collect(),
-            links: Vec::new(),
             clock: None,
         };
         let ports: Vec<u16> = (0..size).map(|_| free_port()).collect();
         let urls: Vec<String> = ports.iter().map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
-        cluster.urls.clone_from(&urls);
+        let mut public_urls = urls.clone();
         if routing == Routing::Hidden {
-            cluster.urls = urls.iter().map(|_| format!("{scheme}://127.0.0.1:{}", free_port())).collect();
+            public_urls = urls.iter().map(|_| format!("{scheme}://127.0.0.1:{}", free_port())).collect();
             let detours =
-                cluster.urls.iter().zip(&urls).map(|(public, url)| format!("--detour={public}={url}"));
+                public_urls.iter().zip(&urls).map(|(public, url)| format!("--detour={public}={url}"));
             cluster.flags.extend(detours);
-        }
-        if routing == Routing::Links {
-            cluster.clock = wall_clock::compile(cluster.dir.path());
-            (0..size).for_each(|index| cluster.set_clock(index, 0));
-            for _ in 0..size {
-                let to = ports.iter().map(|port| Link::open(*port));
-                cluster.links.push(futures_util::future::join_all(to).await);
-            }
         }
         for (index, port) in ports.iter().enumerate() {
             cluster.members.push(Member {
                 name: format!("kv{}", index + 1),
                 url: urls[index].clone(),
-                public: cluster.urls[index].clone(),
+                public: public_urls[index].clone(),
                 grpc_port: free_port(),
                 port: *port,
-                founders: Some(cluster.urls.clone()),
+                founders: Some(public_urls.clone()),
                 process: None,
                 other_release: None,
             });
@@ -184,88 +190,93 @@ impl Cluster {
 
     /// Starts a member with extra flags, for this start only.
     pub(crate) fn spawn_with(&mut self, index: usize, flags: &[&str]) {
-        let (data, log) = (self.data_dir(index), self.log_path(index));
-        let member = &mut self.members[index];
-        // Start with a low limit on open files, as on most systems.
-        let mut command = Command::new("sh");
-        command.args(["-c", "ulimit -Sn 256 && exec \"$0\" \"$@\""]);
-        match &member.other_release {
-            Some(program) => command.arg(program).arg("kvnode"),
-            None => command.arg(env!("CARGO_BIN_EXE_kvnode")),
-        };
-        command
-            .arg(format!("--id={}", member.name))
-            .arg(format!("--addr=127.0.0.1:{}", member.port))
-            .arg(format!("--grpc-addr=127.0.0.1:{}", member.grpc_port))
-            .arg(format!("--advertise={}", member.public))
-            .arg(format!("--data={}", data.display()))
-            // Small, unless a flag says otherwise.
-            .env("KV_SEGMENT_BYTES", "1048576")
-            .args(&self.flags)
-            .args(flags);
-        for (url, link) in self.urls.iter().zip(self.links.get(index).into_iter().flatten()) {
-            if *url != member.public {
-                command.arg(format!("--detour={url}=http://127.0.0.1:{}", link.port));
-            }
-        }
-        if let Some(library) = self.clock.as_ref().filter(|_| index < self.links.len()) {
-            command
-                .env("LD_PRELOAD", library)
-                .env("CLOCK_AHEAD", self.dir.path().join(format!("clock-{index}")));
-        }
+        let member = &self.members[index];
+        let mut arguments = vec![
+            format!("--id={}", member.name),
+            format!("--addr=127.0.0.1:{}", member.port),
+            format!("--grpc-addr=127.0.0.1:{}", member.grpc_port),
+            format!("--advertise={}", member.public),
+            format!("--data={}", self.data_dir(index).display()),
+        ];
+        arguments.extend_from_slice(&self.flags);
+        arguments.extend(flags.iter().map(ToString::to_string));
         match &member.founders {
             Some(urls) => {
                 let peers: Vec<_> = urls.iter().filter(|url| **url != member.public).cloned().collect();
                 if !peers.is_empty() {
-                    command.arg(format!("--peers={}", peers.join(",")));
+                    arguments.push(format!("--peers={}", peers.join(",")));
                 }
             }
-            None => {
-                command.arg("--join");
-            }
+            None => arguments.push("--join".to_owned()),
         }
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(log).unwrap();
-        member.process = Some(ChildProcess::spawn(command.stdout(Stdio::null()).stderr(log)));
+        let log = File::options().create(true).append(true).open(self.log_path(index)).unwrap();
+        let process = if is_simulated() {
+            simulated_process(index, arguments, log)
+        } else {
+            self.real_process(index, &arguments, log)
+        };
+        self.members[index].process = Some(process);
     }
 
-    /// Cuts or heals every link between `apart` and the others, in both directions.
-    pub(crate) fn part(&self, apart: usize, cut: bool) {
-        for other in (0..self.links.len()).filter(|other| *other != apart) {
-            self.links[apart][other].set(cut);
-            self.links[other][apart].set(cut);
+    fn real_process(&self, index: usize, arguments: &[String], log: File) -> NodeProcess {
+        // Start with a low limit on open files, as on most systems.
+        let mut command = Command::new("sh");
+        command.args(["-c", "ulimit -Sn 256 && exec \"$0\" \"$@\""]);
+        match &self.members[index].other_release {
+            Some(program) => command.arg(program).arg("kvnode"),
+            None => command.arg(env!("CARGO_BIN_EXE_kvnode")),
+        };
+        // These are variables, so that a test's flag overrides them.
+        command.env("KV_SEGMENT_BYTES", SEGMENT_BYTES.to_string());
+        if self.members.len() > 1 {
+            command.env("KV_ELECTION_MS", LONG_ELECTION_TIMEOUT.as_millis().to_string());
         }
+        if let Some(library) = &self.clock {
+            command
+                .env("LD_PRELOAD", library)
+                .env("CLOCK_AHEAD", self.dir.path().join(format!("clock-{index}")));
+        }
+        NodeProcess::Real(ChildProcess::spawn(command.args(arguments).stdout(Stdio::null()).stderr(log)))
     }
 
-    /// The link that `from` opens to `to`.
-    pub(crate) fn link(&self, from: usize, to: usize) -> &Link {
-        &self.links[from][to]
-    }
-
-    /// The links that `from` opens to the others, and those that they open to it.
-    pub(crate) fn links_of(&self, from: usize) -> impl Iterator<Item = [&Link; 2]> {
-        let others = (0..self.links.len()).filter(move |other| *other != from);
-        others.map(move |other| [&self.links[from][other], &self.links[other][from]])
+    /// Cuts the simulated network between `apart` and the other members. Clients still reach all.
+    pub(crate) fn cut_off(&self, apart: usize) {
+        let network = network();
+        let mut loss = network.loss.lock();
+        for other in (0..self.members.len()).filter(|other| *other != apart) {
+            loss[machine(apart)][machine(other)] = 1.0;
+            loss[machine(other)][machine(apart)] = 1.0;
+        }
     }
 
     /// Sets a member's wall clock ahead, or back.
     pub(crate) fn set_clock(&self, index: usize, seconds: i64) {
         use std::os::unix::fs::FileExt as _;
         let path = self.dir.path().join(format!("clock-{index}"));
-        let file = std::fs::File::options().write(true).create(true).truncate(false).open(path);
+        let file = File::options().write(true).create(true).truncate(false).open(path);
         file.unwrap().write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
     }
 
-    /// Connections that a cut has silenced so far.
-    pub(crate) fn silenced(&self) -> u64 {
-        self.links.iter().flatten().map(Link::silenced).sum()
+    fn process(&self, index: usize) -> &NodeProcess {
+        self.members[index].process.as_ref().unwrap()
     }
 
     pub(crate) fn pid(&self, index: usize) -> u32 {
-        self.members[index].process.as_ref().unwrap().0.id()
+        let NodeProcess::Real(child) = self.process(index) else { panic!("a simulated process has no id") };
+        child.0.id()
     }
 
-    pub(crate) fn signal(&self, index: usize, signal: &str) {
-        self.members[index].process.as_ref().unwrap().signal(&format!("-{signal}"));
+    /// Asks a member to stop, and does not wait for that.
+    pub(crate) fn terminate(&self, index: usize) {
+        self.process(index).terminate();
+    }
+
+    pub(crate) fn pause(&self, index: usize) {
+        self.process(index).pause();
+    }
+
+    pub(crate) fn resume(&self, index: usize) {
+        self.process(index).resume();
     }
 
     /// Sends SIGKILL and reaps the process.
@@ -275,7 +286,7 @@ impl Cluster {
 
     /// Stops a member as an operator does.
     pub(crate) async fn stop(&mut self, index: usize) {
-        self.signal(index, "TERM");
+        self.terminate(index);
         self.until_ended(index).await;
     }
 
@@ -286,12 +297,12 @@ impl Cluster {
     }
 
     pub(crate) fn has_ended(&mut self, index: usize) -> bool {
-        self.members[index].process.as_mut().unwrap().0.try_wait().unwrap().is_some()
+        self.members[index].process.as_mut().unwrap().has_succeeded().is_some()
     }
 
     /// Waits for a process to exit, and stops counting it as running.
     pub(crate) async fn until_ended(&mut self, index: usize) {
-        self.members[index].process.take().unwrap().ended(HEAL).await;
+        self.members[index].process.take().unwrap().ended().await;
     }
 
     pub(crate) fn data_dir(&self, index: usize) -> PathBuf {
@@ -318,7 +329,8 @@ impl Cluster {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Result<HttpAnswer, HttpError> {
-        self.client.send(method, &self.url(index, path), headers, body.into(), Duration::from_secs(2)).await
+        let limit = if is_simulated() { SILENCE } else { DEADLINE };
+        self.client.send(method, &self.url(index, path), headers, body.into(), limit).await
     }
 
     pub(crate) async fn get(&self, index: usize, path: &str) -> Result<HttpAnswer, HttpError> {
@@ -351,8 +363,7 @@ impl Cluster {
         let body = body.into();
         until("a write is answered", async || {
             let url = self.url(self.wait_for_leader(members).await, path);
-            let patience = Duration::from_secs(10);
-            let answer = self.client.send(method.clone(), &url, &[], body.clone(), patience).await.ok()?;
+            let answer = self.client.send(method.clone(), &url, &[], body.clone(), DEADLINE).await.ok()?;
             let again = [
                 StatusCode::TEMPORARY_REDIRECT,
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -445,9 +456,42 @@ impl Drop for Cluster {
     }
 }
 
-/// Polls until there is a result; fails after [`HEAL`].
-pub(crate) async fn until<T>(what: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
-    wait_for(what, HEAL, poll).await
+/// The number of a member's machine in the simulated network.
+fn machine(index: usize) -> usize {
+    queuebench_simulation::TESTER + 1 + index
+}
+
+fn simulated_process(index: usize, arguments: Vec<String>, log: File) -> NodeProcess {
+    // With one thread, a node watches its disk on the real clock.
+    let fixed = ["kvnode".to_owned(), "--threads=2".to_owned(), format!("--segment-bytes={SEGMENT_BYTES}")];
+    let args = program::Args::parse_from(fixed.into_iter().chain(arguments));
+    NodeProcess::Simulated(Process::start(machine(index), log, "info,openraft=error", |stop| {
+        program::serve(args, stop.map(Ok).boxed(), std::future::pending().boxed())
+    }))
+}
+
+/// Ends every cut of the simulated network.
+pub(crate) fn heal_network() {
+    for losses in network().loss.lock().iter_mut() {
+        losses.fill(0.0);
+    }
+}
+
+/// The simulated connections that the member `from` opens to the member `to`.
+pub(crate) fn route(from: usize, to: usize) -> Arc<Route> {
+    network().route(machine(from), machine(to))
+}
+
+/// A free port for a member that runs within the test, and its URL.
+pub(crate) async fn bind() -> (Listener, String) {
+    let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+/// [`HttpClient::get`] without its short time limit.
+pub(crate) async fn get_with(client: &HttpClient, url: &str) -> Result<HttpAnswer, HttpError> {
+    client.send(Method::GET, url, &[], Bytes::new(), DEADLINE).await
 }
 
 /// The two other members of a cluster of three.

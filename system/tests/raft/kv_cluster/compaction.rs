@@ -1,6 +1,6 @@
 //! History stays within its limit, however many clients write at once.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use queuebench_kv::{
     command::{Command, Delete, Operation, Step, Txn},
@@ -8,10 +8,12 @@ use queuebench_kv::{
     service::{KvError, Limits},
     store::Store,
 };
-use queuebench_raft::{identity::Membership, node::NodeConfig};
+use queuebench_raft::{disk::RealDisk, identity::Membership, node::NodeConfig};
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 use tokio::task::JoinSet;
 
-use crate::common::{listen, wait_for};
+use crate::kv_cluster::cluster::bind;
 
 const KEPT: i64 = 1000;
 /// The store leaves a smaller excess than this alone.
@@ -22,16 +24,21 @@ const WRITES: i64 = 8;
 
 /// A store of one member that takes writes.
 async fn start(dir: &Path, limits: Limits) -> KvServer {
-    let (listener, url) = listen().await;
+    let (listener, url) = bind().await;
     let node = NodeConfig::new("kv1", &url, Membership::Founder(vec![url.clone()]), dir);
-    let server = KvServer::start(listener.into(), KvConfig { limits, ..KvConfig::from(node) }).await.unwrap();
-    while server.kv().write(&Command::put("k", "v"), None).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    // The time that a write may take follows the election timeout.
+    let node = NodeConfig { segment_bytes: 1 << 20, election_timeout: DEADLINE, ..node };
+    let server =
+        KvServer::start_at(listener, KvConfig { limits, ..KvConfig::from(node) }, Arc::new(RealDisk))
+            .await
+            .unwrap();
+    until("a first write", async || server.kv().write(&Command::put("k", "v"), None).await).await;
     server
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On simulated time, the writers would be done before the first compaction is due. With one thread, a busy machine slows
+/// them as much as the compaction.
+#[tokio::test]
 async fn compaction_keeps_up_with_thousands_of_writers() {
     let dir = tempfile::tempdir().unwrap();
     let server =
@@ -53,8 +60,8 @@ async fn compaction_keeps_up_with_thousands_of_writers() {
     // Each writer adds a revision while a compaction passes through the log, one before the next is proposed, and one
     // while that passes.
     assert!(longest <= KEPT + STEP + 3 * WRITERS, "{longest} revisions were kept under load");
-    let settled = async || (KEPT..KEPT + STEP).contains(&machine.read(history)).then_some(());
-    wait_for("the history is back at its limit", Duration::from_secs(10), settled).await;
+    let settled = async || (KEPT..KEPT + STEP).contains(&machine.read(history));
+    until("the history is back at its limit", settled).await;
     server.shutdown().await;
 }
 
@@ -78,35 +85,39 @@ async fn full_store(dir: &Path) -> (KvServer, usize) {
 
 async fn takes_writes_again_below(server: KvServer, bytes: u64) {
     let kv = server.kv();
-    let freed = async || (kv.node().machine().read(Store::bytes) <= bytes).then_some(());
-    wait_for("deleted keys free their space", Duration::from_secs(10), freed).await;
+    let freed = async || kv.node().machine().read(Store::bytes) <= bytes;
+    until("deleted keys free their space", freed).await;
     kv.set_alarm(false).await.unwrap();
     kv.write(&large_put(0), None).await.unwrap();
     server.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deletes_make_room_once_the_quota_is_used_up() {
-    let dir = tempfile::tempdir().unwrap();
-    let (server, _) = full_store(dir.path()).await;
-    let all = Step::Delete(Delete { key: "k".into(), end: "l".into(), ..Delete::default() });
-    let delete = Txn { success: vec![Operation { step: Some(all) }], ..Txn::default() };
-    server.kv().write(&Command::txn(delete), None).await.unwrap();
-    takes_writes_again_below(server, QUOTA / 2).await;
+#[test]
+fn deletes_make_room_once_the_quota_is_used_up() {
+    simulate(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (server, _) = full_store(dir.path()).await;
+        let all = Step::Delete(Delete { key: "k".into(), end: "l".into(), ..Delete::default() });
+        let delete = Txn { success: vec![Operation { step: Some(all) }], ..Txn::default() };
+        server.kv().write(&Command::txn(delete), None).await.unwrap();
+        takes_writes_again_below(server, QUOTA / 2).await;
+    });
 }
 
 /// Compactions run between these deletes. Below three quarters of the quota the store keeps history again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_deletes_free_a_quarter_of_the_quota() {
-    let dir = tempfile::tempdir().unwrap();
-    let (server, written) = full_store(dir.path()).await;
-    let (kv, three_quarters) = (server.kv(), QUOTA / 4 * 3);
-    let has_settled =
-        |store: &Store| store.compacted() == store.revision() || store.bytes() <= three_quarters;
-    for number in 0..written {
-        kv.write(&Command::delete(format!("k{number}")), None).await.unwrap();
-        let settled = async || kv.node().machine().read(has_settled).then_some(());
-        wait_for("the delete is compacted, or there is room", Duration::from_secs(10), settled).await;
-    }
-    takes_writes_again_below(server, three_quarters).await;
+#[test]
+fn slow_deletes_free_a_quarter_of_the_quota() {
+    simulate(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (server, written) = full_store(dir.path()).await;
+        let (kv, three_quarters) = (server.kv(), QUOTA / 4 * 3);
+        let has_settled =
+            |store: &Store| store.compacted() == store.revision() || store.bytes() <= three_quarters;
+        for number in 0..written {
+            kv.write(&Command::delete(format!("k{number}")), None).await.unwrap();
+            let settled = async || kv.node().machine().read(has_settled);
+            until("the delete is compacted, or there is room", settled).await;
+        }
+        takes_writes_again_below(server, three_quarters).await;
+    });
 }

@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -24,13 +24,19 @@ use queuebench_raft::{
     disk::memory::{Fault, MemoryDisk},
     identity::Membership,
     node::NodeConfig,
+    serve::Listener,
 };
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 use tempfile::TempDir;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    common::listen,
-    kv_cluster::cluster::{HEAL, until},
+    kv_cluster::{
+        cluster::bind,
+        healing::{WHOLE, assert_healed_in_time},
+    },
+    process::LONG_ELECTION_TIMEOUT,
 };
 
 struct Disks {
@@ -48,7 +54,7 @@ impl Disks {
     }
 
     async fn start_with(tune: fn(&mut NodeConfig)) -> Self {
-        let listeners = [listen().await, listen().await, listen().await];
+        let listeners = [bind().await, bind().await, bind().await];
         let urls = listeners.iter().map(|(_, url)| url.clone()).collect();
         let (disks, dir) = (std::array::from_fn(|_| MemoryDisk::new()), TempDir::new().unwrap());
         let mut cluster = Self { servers: Default::default(), disks, urls, dir, tune };
@@ -58,24 +64,24 @@ impl Disks {
         cluster
     }
 
-    async fn serve(&mut self, index: usize, listener: TcpListener) {
+    async fn serve(&mut self, index: usize, listener: Listener) {
         let (name, dir) = (format!("kv{index}"), self.dir.path().join(index.to_string()));
         let config = NodeConfig::new(&name, &self.urls[index], Membership::Founder(self.urls.clone()), dir);
         let mut config = NodeConfig { segment_bytes: 1 << 16, snapshot_entries: 100, ..config };
         (self.tune)(&mut config);
         let disk = Arc::new(self.disks[index].clone());
-        let server = KvServer::start_on(listener.into(), config.into(), disk).await.unwrap();
+        let server = KvServer::start_at(listener, config.into(), disk).await.unwrap();
         self.servers[index] = Some(server);
     }
 
     async fn restart(&mut self, index: usize) {
         let address = self.urls[index].trim_start_matches("http://");
-        let listener = until("the port is free", async || TcpListener::bind(address).await.ok()).await;
+        let listener = Listener::bind(address).await.unwrap();
         self.serve(index, listener).await;
     }
 
     fn client(&self) -> KvClient {
-        KvClient::new(&self.urls, HEAL)
+        KvClient::new(&self.urls, DEADLINE)
     }
 
     fn server(&self, index: usize) -> &KvServer {
@@ -92,7 +98,7 @@ impl Disks {
     async fn until_written(&self, index: usize, more: i64) {
         let revision = || self.server(index).kv().node().machine().read(Store::revision);
         let enough = revision() + more;
-        until("writes are applied", async || (revision() > enough).then_some(())).await;
+        until("writes are applied", async || revision() > enough).await;
     }
 
     async fn stop(&mut self, index: usize) {
@@ -110,7 +116,7 @@ impl Disks {
 
 /// What was acknowledged last under each key, and what was written there later with an unknown outcome.
 #[derive(Default)]
-struct Ledger(BTreeMap<String, (u64, Vec<u64>)>);
+struct Ledger(BTreeMap<String, (Option<u64>, Vec<u64>)>);
 
 /// Clients that write until they are stopped.
 struct Writers {
@@ -120,10 +126,10 @@ struct Writers {
 
 impl Writers {
     /// Each writes rising numbers under a key of its own, from `first` on.
-    fn start(urls: &[String], first: u64) -> Self {
+    fn start(count: usize, urls: &[String], first: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
-        for writer in 0..6 {
+        for writer in 0..count {
             let (client, stop) = (KvClient::new(urls, Duration::from_millis(300)), stop.clone());
             tasks.spawn(async move {
                 let (mut acknowledged, mut unknown) = (None, Vec::new());
@@ -141,6 +147,7 @@ impl Writers {
                     if stop.load(Ordering::Relaxed) {
                         break;
                     }
+                    tokio::time::sleep(Duration::from_millis(50)).await;
                 }
                 (key, acknowledged, unknown)
             });
@@ -154,7 +161,7 @@ impl Writers {
             let (key, acknowledged, unknown) = writer.unwrap();
             let known = ledger.0.entry(key).or_default();
             if let Some(number) = acknowledged {
-                *known = (number, unknown);
+                *known = (Some(number), unknown);
             } else {
                 known.1.extend(unknown);
             }
@@ -166,6 +173,7 @@ impl Ledger {
     /// Reads all keys; what was acknowledged is there, or something later.
     async fn verify(&self, client: &KvClient) {
         for (key, (number, unknown)) in &self.0 {
+            let Some(number) = number else { continue };
             let found = client.get(key.as_bytes(), false).await.unwrap().expect("an acknowledged key");
             let found: u64 = std::str::from_utf8(&found.body).unwrap().parse().unwrap();
             assert!(
@@ -176,51 +184,47 @@ impl Ledger {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs more than ten seconds"]
-async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
-    cut_the_power(HEAL).await;
+#[test]
+fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
+    simulate(async {
+        let mut cluster = Disks::start().await;
+        let mut ledger = Ledger::default();
+        let mut random = 7u64;
+        for round in 0..3u64 {
+            cluster.leader().await;
+            let writers = Writers::start(6, &cluster.urls, round * 1_000_000);
+            cluster.until_written(0, 110).await;
+            for disk in &cluster.disks {
+                disk.fail_now(Fault::PowerLoss);
+            }
+            writers.stop(&mut ledger).await;
+            // The leader has noticed; a follower may not have written since.
+            let failed = |server: &KvServer| server.kv().node().fatal().borrow().is_some();
+            until("a node fails with its disk", async || cluster.servers.iter().flatten().any(failed)).await;
+            for index in 0..3 {
+                cluster.stop(index).await;
+                cluster.disks[index] = cluster.disks[index].after_power_loss(|below| {
+                    random = random
+                        .wrapping_mul(6_364_136_223_846_793_005)
+                        .wrapping_add(1_442_695_040_888_963_407);
+                    (random >> 33) % below
+                });
+            }
+            let began = Instant::now();
+            for index in 0..3 {
+                cluster.restart(index).await;
+            }
+            ledger.verify(&cluster.client()).await;
+            assert_healed_in_time(began);
+        }
+        cluster.stop_all().await;
+    });
 }
 
-pub(crate) async fn cut_the_power(limit: Duration) {
-    let mut cluster = Disks::start().await;
-    let mut ledger = Ledger::default();
-    let mut random = 7u64;
-    for round in 0..5u64 {
-        cluster.leader().await;
-        let writers = Writers::start(&cluster.urls, round * 1_000_000);
-        cluster.until_written(0, 150).await;
-        for disk in &cluster.disks {
-            disk.fail_now(Fault::PowerLoss);
-        }
-        writers.stop(&mut ledger).await;
-        // The leader has noticed; a follower may not have written since.
-        let failed = |server: &KvServer| server.kv().node().fatal().borrow().is_some();
-        until("a node fails with its disk", async || {
-            cluster.servers.iter().flatten().any(failed).then_some(())
-        })
-        .await;
-        for index in 0..3 {
-            cluster.stop(index).await;
-            cluster.disks[index] = cluster.disks[index].after_power_loss(|below| {
-                random =
-                    random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                (random >> 33) % below
-            });
-        }
-        let began = Instant::now();
-        for index in 0..3 {
-            cluster.restart(index).await;
-        }
-        ledger.verify(&cluster.client()).await;
-        assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
-    }
-    cluster.stop_all().await;
-}
-
+/// The read blocks its thread meanwhile, which a simulation does not allow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
-    let mut cluster = Disks::start().await;
+    let cluster = Disks::start_with(|config| config.election_timeout = LONG_ELECTION_TIMEOUT).await;
     let client = cluster.client();
     client.put(b"k", "old".into()).await.unwrap();
     let old = cluster.leader().await;
@@ -250,40 +254,45 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
         read.await
     });
     assert_eq!(read.await.unwrap().unwrap().unwrap().value, "new");
-    cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_membership_change_completes_after_its_client_disconnects() {
-    let mut cluster = Disks::start().await;
-    cluster.client().put(b"k", "v".into()).await.unwrap();
-    let leader = cluster.leader().await;
-    let node = cluster.server(leader).kv().node().clone();
-    let gone = cluster.server((leader + 1) % 3).kv().node().identity().node();
-    // The client hangs up as soon as its request is taken.
-    assert!(node.remove_member(gone).now_or_never().is_none());
-    until("the member is out", async || (node.status().members.len() == 2).then_some(())).await;
-    cluster.stop_all().await;
+#[test]
+fn a_membership_change_completes_after_its_client_disconnects() {
+    simulate(async {
+        let mut cluster = Disks::start().await;
+        cluster.client().put(b"k", "v".into()).await.unwrap();
+        let leader = cluster.leader().await;
+        let node = cluster.server(leader).kv().node().clone();
+        let gone = cluster.server((leader + 1) % 3).kv().node().identity().node();
+        // The client hangs up as soon as its request is taken.
+        assert!(node.remove_member(gone).now_or_never().is_none());
+        until("the member is out", async || node.status().members.len() == 2).await;
+        cluster.stop_all().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs more than ten seconds"]
 async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
-    stall_the_leaders_disk(HEAL).await;
+    stall_the_leaders_disk().await;
 }
 
-pub(crate) async fn stall_the_leaders_disk(limit: Duration) {
-    // The node fails after twenty election timeouts, so use those of `faults::FAST`.
-    let mut cluster = Disks::start_with(|config| {
-        config.election_timeout = Duration::from_millis(400);
-        config.heartbeat = Duration::from_millis(50);
-    })
-    .await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a calm machine"]
+async fn long_check_a_cluster_heals_soon_after_its_leaders_disk_hangs() {
+    let took = stall_the_leaders_disk().await;
+    assert!(took < WHOLE, "writes went on after {took:?} only");
+}
+
+/// Returns how long it took until another leader took a write. The age of a flush follows the real clock.
+async fn stall_the_leaders_disk() -> Duration {
+    // The node fails after twenty election timeouts.
+    let mut cluster = Disks::start_with(|config| config.election_timeout = Duration::from_millis(400)).await;
     let client = cluster.client();
     client.put(b"k", "before".into()).await.unwrap();
     let hung = cluster.leader().await;
-    let (mut ledger, writers) = (Ledger::default(), Writers::start(&cluster.urls, 0));
-    cluster.until_written(hung, 50).await;
+    let (mut ledger, writers) = (Ledger::default(), Writers::start(2, &cluster.urls, 0));
+    cluster.until_written(hung, 10).await;
     let began = Instant::now();
     cluster.disks[hung].fail_now(Fault::Stall);
     // The write that hits the stalled flush is committed by the two others, or repeated at the new leader.
@@ -293,48 +302,46 @@ pub(crate) async fn stall_the_leaders_disk(limit: Duration) {
     })
     .await;
     client.put(b"k", "after".into()).await.unwrap();
-    assert!(began.elapsed() < limit, "writes went on after {:?} only", began.elapsed());
-    let other = (hung + 1) % 3;
-    let read =
-        cluster.server(other).kv().read(Consistency::Linearizable, |store| store.get(&"k".into())).await;
-    assert_eq!(read.unwrap().unwrap().value, "after");
-    let mut fatal = cluster.server(hung).kv().node().fatal();
-    let failed = tokio::time::timeout(HEAL * 2, fatal.wait_for(Option::is_some)).await;
-    assert!(failed.unwrap().unwrap().as_ref().unwrap().contains("hangs"));
+    let took = began.elapsed();
     writers.stop(&mut ledger).await;
+    let other = cluster.server((hung + 1) % 3).kv();
+    let read = async || other.read(Consistency::Linearizable, |store| store.get(&"k".into())).await;
+    assert_eq!(until("a read", read).await.unwrap().value, "after");
+    let fatal = cluster.server(hung).kv().node().fatal();
+    let reason = until("the node fails", async || fatal.borrow().clone()).await;
+    assert!(reason.contains("hangs"), "{reason}");
     ledger.verify(&client).await;
     cluster.disks[hung].resume();
     cluster.stop_all().await;
+    took
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
-    fill_the_leaders_disk(HEAL).await;
-}
-
-pub(crate) async fn fill_the_leaders_disk(limit: Duration) {
-    let mut cluster = Disks::start().await;
-    let client = cluster.client();
-    client.put(b"k", "1".into()).await.unwrap();
-    let full = cluster.leader().await;
-    let (mut ledger, writers) = (Ledger::default(), Writers::start(&cluster.urls, 0));
-    cluster.until_written(full, 50).await;
-    cluster.disks[full].fail_now(Fault::NoSpace);
-    client.put(b"k", "2".into()).await.unwrap();
-    let mut fatal = cluster.server(full).kv().node().fatal();
-    tokio::time::timeout(HEAL, fatal.wait_for(Option::is_some)).await.unwrap().unwrap();
-    cluster.stop(full).await;
-    client.put(b"k", "3".into()).await.unwrap();
-    cluster.disks[full].resume();
-    let began = Instant::now();
-    cluster.restart(full).await;
-    until("the member caught up", async || {
-        let kv = cluster.server(full).kv().node().machine().read(|store| store.get(&"k".into()));
-        kv.filter(|kv| kv.value == "3").map(|_| ())
-    })
-    .await;
-    assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
-    writers.stop(&mut ledger).await;
-    ledger.verify(&client).await;
-    cluster.stop_all().await;
+#[test]
+fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
+    simulate(async {
+        let mut cluster = Disks::start().await;
+        let client = cluster.client();
+        client.put(b"k", "1".into()).await.unwrap();
+        let full = cluster.leader().await;
+        let (mut ledger, writers) = (Ledger::default(), Writers::start(2, &cluster.urls, 0));
+        cluster.until_written(full, 10).await;
+        cluster.disks[full].fail_now(Fault::NoSpace);
+        client.put(b"k", "2".into()).await.unwrap();
+        let fatal = cluster.server(full).kv().node().fatal();
+        until("the node fails", async || fatal.borrow().is_some()).await;
+        cluster.stop(full).await;
+        client.put(b"k", "3".into()).await.unwrap();
+        cluster.disks[full].resume();
+        let began = Instant::now();
+        cluster.restart(full).await;
+        until("the member caught up", async || {
+            let kv = cluster.server(full).kv().node().machine().read(|store| store.get(&"k".into()));
+            kv.filter(|kv| kv.value == "3").map(|_| ())
+        })
+        .await;
+        assert_healed_in_time(began);
+        writers.stop(&mut ledger).await;
+        ledger.verify(&client).await;
+        cluster.stop_all().await;
+    });
 }

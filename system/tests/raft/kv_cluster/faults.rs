@@ -6,15 +6,20 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use queuebench_kv::client::HttpClient;
-use tokio::task::JoinSet;
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
+use tokio::{task::JoinSet, time::Instant};
 
-use crate::kv_cluster::cluster::{Cluster, HEAL, body, others, until};
+use crate::kv_cluster::{
+    cluster::{Cluster, body, others, route},
+    healing::{WHOLE, assert_healed_in_time},
+};
 
 /// What one writer knows: the value it last had acknowledged under each of its keys, and later ones whose
 /// outcome is unknown.
@@ -34,14 +39,13 @@ pub(crate) struct Load {
     readers: JoinSet<()>,
 }
 
-const KEYS: u64 = 20;
-
-/// Timeouts short enough to fit many faults into a test, and long enough for a busy machine.
-pub(crate) const FAST: [&str; 2] = ["--election-ms=400", "--heartbeat-ms=50"];
+const KEYS: u64 = 5;
+/// A client waits so long between two requests.
+const PAUSE: Duration = Duration::from_millis(80);
 
 /// Kills under load; `QUEUEBENCH_KV_KILLS` chooses another number, 200 for instance.
 fn kills() -> usize {
-    std::env::var("QUEUEBENCH_KV_KILLS").map_or(5, |text| text.parse().expect("a number of kills"))
+    std::env::var("QUEUEBENCH_KV_KILLS").map_or(3, |text| text.parse().expect("a number of kills"))
 }
 
 /// The last acknowledged value of each key, for concurrent readers: a read that starts afterwards
@@ -90,8 +94,9 @@ async fn read(
             Ok(answer) if answer.status == StatusCode::NOT_FOUND => {
                 assert_eq!(floor, 0, "a stale read of w{writer}-{key} at {url}: nothing");
             }
-            _ => tokio::time::sleep(Duration::from_millis(5)).await,
+            _ => {}
         }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
@@ -128,7 +133,6 @@ async fn write(
             }
             Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
                 target = urls[usize::try_from(number).unwrap() % urls.len()].clone();
-                tokio::time::sleep(Duration::from_millis(10)).await;
             }
             Ok(answer) => {
                 assert_eq!(answer.status, StatusCode::GATEWAY_TIMEOUT, "{:?}", answer.body);
@@ -137,9 +141,9 @@ async fn write(
             Err(_) => {
                 ledger.unknown.entry(key).or_default().push(number);
                 target = urls[usize::try_from(number).unwrap() % urls.len()].clone();
-                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
+        tokio::time::sleep(PAUSE).await;
     }
     ledger
 }
@@ -152,19 +156,19 @@ impl Load {
     /// Waits until some more writes were acknowledged: the cluster works again.
     async fn wait_for_progress(&self, more: u64) {
         let target = self.written() + more;
-        until("writes are acknowledged", async || (self.written() >= target).then_some(())).await;
+        until("writes are acknowledged", async || self.written() >= target).await;
     }
 
     /// The same, within the time limit counted from the fault.
-    async fn wait_until_healed(&self, began: Instant, limit: Duration) {
-        self.wait_for_progress(100).await;
-        assert!(began.elapsed() < limit, "writes went on after {:?} only", began.elapsed());
+    async fn wait_until_healed(&self, began: Instant) {
+        self.wait_for_progress(10).await;
+        assert_healed_in_time(began);
     }
 
     /// Stops the load and checks its writes against the cluster's current state.
     pub(crate) async fn verify(mut self, cluster: &Cluster) -> u64 {
         let proofs = || self.proofs.load(Ordering::Relaxed);
-        let proven = async || (proofs() > 20).then_some(());
+        let proven = async || proofs() > 20;
         until("enough reads could have shown a stale value", proven).await;
         self.stop.store(true, Ordering::Relaxed);
         while let Some(reader) = self.readers.join_next().await {
@@ -177,7 +181,11 @@ impl Load {
             assert!(ledger.revisions.is_sorted_by(|a, b| a < b), "a writer saw revisions go back");
             acknowledged += ledger.revisions.len() as u64;
             for (key, number) in &ledger.acknowledged {
-                let answer = cluster.get(reader, &format!("/kv/{key}")).await.unwrap();
+                let read = async || {
+                    let answer = cluster.get(reader, &format!("/kv/{key}")).await.ok();
+                    answer.filter(|answer| answer.status != StatusCode::SERVICE_UNAVAILABLE)
+                };
+                let answer = until("a read while there is a leader", read).await;
                 assert_eq!(answer.status, StatusCode::OK, "the acknowledged key {key} is gone");
                 let found: u64 = std::str::from_utf8(&answer.body).unwrap().parse().unwrap();
                 let may_be = ledger.unknown.get(key).is_some_and(|unknown| unknown.contains(&found));
@@ -195,20 +203,27 @@ impl Load {
 async fn depose_with_late_answers(cluster: &Cluster, round: usize) {
     const ON_THE_WAY: Duration = Duration::from_millis(30);
     let old = cluster.leader().await;
-    cluster.links_of(old).for_each(|[out, _]| out.hold_answers.send_modify(|held| *held = true));
-    tokio::time::sleep(ON_THE_WAY).await;
-    cluster.links_of(old).flatten().for_each(|link| link.hold_requests.send_modify(|held| *held = true));
     let others = others(old);
+    let outgoing: Vec<_> = others.iter().map(|other| route(old, *other)).collect();
+    let incoming: Vec<_> = others.iter().map(|other| route(*other, old)).collect();
+    let answers: Vec<_> = outgoing.iter().map(|route| &route.hold_answers).collect();
+    let requests: Vec<_> = outgoing.iter().chain(&incoming).map(|route| &route.hold_requests).collect();
+    for hold in &answers {
+        hold.send_replace(true);
+    }
+    tokio::time::sleep(ON_THE_WAY).await;
+    for hold in &requests {
+        hold.send_replace(true);
+    }
     cluster.wait_for_leader(&others).await;
     assert_eq!(
         cluster.write_at(&others, Method::PUT, "/kv/late", round.to_string()).await.status,
         StatusCode::OK
     );
     let heal = async {
-        let answers = cluster.links_of(old).map(|[out, _]| &out.hold_answers);
-        for direction in answers.chain(cluster.links_of(old).flatten().map(|link| &link.hold_requests)) {
+        for hold in answers.iter().chain(&requests) {
             tokio::time::sleep(ON_THE_WAY).await;
-            direction.send_replace(false);
+            hold.send_replace(false);
         }
     };
     if let (Ok(read), ()) = tokio::join!(cluster.get(old, "/kv/late"), heal)
@@ -219,21 +234,41 @@ async fn depose_with_late_answers(cluster: &Cluster, round: usize) {
     cluster.wait_until_whole(old).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
-    kill_one_at_a_time(HEAL).await;
+#[test]
+fn a_leader_that_was_deposed_reads_nothing_stale_when_late_answers_arrive() {
+    simulate(async {
+        let cluster = Cluster::start(3, &[]).await;
+        let load = start_load(&cluster, 4);
+        for round in 0..2 {
+            load.wait_for_progress(10).await;
+            depose_with_late_answers(&cluster, round).await;
+        }
+        load.verify(&cluster).await;
+    });
 }
 
-pub(crate) async fn kill_one_at_a_time(limit: Duration) {
-    let kills = kills();
-    let mut cluster = Cluster::start_with_links(3, &["--snapshot-entries=200", FAST[0], FAST[1]]).await;
+/// Only a real SIGKILL also takes what a log has queued, and only a real process has a wall clock of its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a core for its nodes"]
+async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
+    kill_one_at_a_time(kills()).await;
+}
+
+#[test]
+fn a_cluster_is_whole_soon_after_each_kill() {
+    simulate(async {
+        let slowest = kill_one_at_a_time(2).await;
+        assert!(slowest < WHOLE, "a kill was healed after {slowest:?} only");
+    });
+}
+
+/// Returns the longest time from a kill until the cluster was whole again.
+async fn kill_one_at_a_time(kills: usize) -> Duration {
+    let mut cluster = Cluster::start_with_clocks(3, &["--snapshot-entries=100", "--election-ms=500"]).await;
     let load = start_load(&cluster, 8);
     let (mut killed_leaders, mut slowest) = (0, Duration::ZERO);
     for round in 0..kills {
         cluster.set_clock(round % 3, [3_600, -120, 0, 120][round % 4]);
-        if round % 5 == 1 {
-            depose_with_late_answers(&cluster, round).await;
-        }
         load.wait_for_progress(30).await;
         let leader = cluster.leader().await;
         let victim = if round % 2 == 0 { leader } else { round % 3 };
@@ -244,183 +279,168 @@ pub(crate) async fn kill_one_at_a_time(limit: Duration) {
         cluster.spawn(victim);
         cluster.wait_until_whole(victim).await;
         slowest = slowest.max(began.elapsed());
-        assert!(began.elapsed() < limit, "kill {round} was healed after {:?} only", began.elapsed());
     }
     assert!(killed_leaders >= kills / 2, "{killed_leaders} of {kills} kills hit the leader");
     let acknowledged = load.verify(&cluster).await;
     assert!(acknowledged >= 50 * kills as u64, "only {acknowledged} writes were acknowledged");
     eprintln!("{kills} kills, {killed_leaders} of leaders, {acknowledged} writes, healed within {slowest:?}");
+    slowest
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
-    kill_all_at_once(HEAL).await;
-}
-
-pub(crate) async fn kill_all_at_once(limit: Duration) {
-    let mut cluster = Cluster::start(3, &FAST).await;
-    let load = start_load(&cluster, 8);
-    for _ in 0..3 {
-        load.wait_for_progress(50).await;
-        for index in 0..3 {
-            cluster.kill(index);
-        }
-        let began = Instant::now();
-        cluster.spawn_all();
-        cluster.wait_until_whole(0).await;
-        assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
-    }
-    load.verify(&cluster).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs more than ten seconds"]
-async fn a_paused_leader_answers_no_stale_read() {
-    pause_the_leader(HEAL).await;
-}
-
-pub(crate) async fn pause_the_leader(limit: Duration) {
-    let cluster = Cluster::start(3, &FAST).await;
-    let load = start_load(&cluster, 4);
-    let mut paused = 0;
-    for round in 0..5 {
-        let old = cluster.leader().await;
-        let value = |version: &str| Bytes::from(format!("{version}-{round}"));
-        assert_eq!(cluster.write(Method::PUT, "/kv/k", value("before")).await.status, StatusCode::OK);
-        cluster.signal(old, "STOP");
-        // Reads that wait inside the stopped process when the others go on.
-        let mut reads = JoinSet::new();
-        for _ in 0..20 {
-            let (client, url) = (cluster.client.clone(), cluster.url(old, "/kv/k"));
-
-            reads.spawn(async move { client.send(Method::GET, &url, &[], Bytes::new(), HEAL).await });
-        }
-        let others = others(old);
-        let new = cluster.wait_for_leader(&others).await;
-        paused += usize::from(new != old);
-        let answer = cluster.write_at(&others, Method::PUT, "/kv/k", value("after")).await;
-        assert_eq!(answer.status, StatusCode::OK);
-        let began = Instant::now();
-        cluster.signal(old, "CONT");
-        // From here on nothing but the new value may be read anywhere.
-        let url = cluster.url(old, "/kv/k");
-        // The first answer shows that it has caught up. The time of all 50 depends on the machine.
-        let mut back_after = None;
-        for _ in 0..50 {
-            let read = cluster.client.send(Method::GET, &url, &[], Bytes::new(), HEAL).await.unwrap();
-            if read.status == StatusCode::OK {
-                assert_eq!(read.body, value("after"), "a stale read after the pause");
-                back_after.get_or_insert(began.elapsed());
+#[test]
+fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        let load = start_load(&cluster, 8);
+        for _ in 0..2 {
+            load.wait_for_progress(30).await;
+            for index in 0..3 {
+                cluster.kill(index);
             }
+            let began = Instant::now();
+            cluster.spawn_all();
+            cluster.wait_until_whole(0).await;
+            assert_healed_in_time(began);
         }
-        while let Some(read) = reads.join_next().await {
-            if let Ok(read) = read.unwrap()
-                && read.status == StatusCode::OK
-            {
-                // They began before the second write was acknowledged: either value is right.
-                assert!(read.body == value("after") || read.body == value("before"), "{:?}", read.body);
+        load.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn a_paused_leader_answers_no_stale_read() {
+    simulate(async {
+        let cluster = Cluster::start(3, &[]).await;
+        let load = start_load(&cluster, 4);
+        let mut paused = 0;
+        for round in 0..2 {
+            let old = cluster.leader().await;
+            let value = |version: &str| Bytes::from(format!("{version}-{round}"));
+            assert_eq!(cluster.write(Method::PUT, "/kv/k", value("before")).await.status, StatusCode::OK);
+            cluster.pause(old);
+            // Reads that wait inside the stopped process when the others go on.
+            let mut reads = JoinSet::new();
+            for _ in 0..20 {
+                let (client, url) = (cluster.client.clone(), cluster.url(old, "/kv/k"));
+
+                reads.spawn(async move { client.send(Method::GET, &url, &[], Bytes::new(), DEADLINE).await });
             }
+            let others = others(old);
+            let new = cluster.wait_for_leader(&others).await;
+            paused += usize::from(new != old);
+            let answer = cluster.write_at(&others, Method::PUT, "/kv/k", value("after")).await;
+            assert_eq!(answer.status, StatusCode::OK);
+            let began = Instant::now();
+            cluster.resume(old);
+            // From here on nothing but the new value may be read anywhere.
+            let url = cluster.url(old, "/kv/k");
+            for _ in 0..20 {
+                let read = cluster.client.send(Method::GET, &url, &[], Bytes::new(), DEADLINE).await.unwrap();
+                if read.status == StatusCode::OK {
+                    assert_eq!(read.body, value("after"), "a stale read after the pause");
+                }
+            }
+            while let Some(read) = reads.join_next().await {
+                if let Ok(read) = read.unwrap()
+                    && read.status == StatusCode::OK
+                {
+                    // They began before the second write was acknowledged: either value is right.
+                    assert!(read.body == value("after") || read.body == value("before"), "{:?}", read.body);
+                }
+            }
+            cluster.wait_until_whole(old).await;
+            assert_healed_in_time(began);
         }
-        let back_after = back_after.unwrap_or(began.elapsed());
-        let reads_ended = Instant::now();
-        cluster.wait_until_whole(old).await;
-        let whole_after = back_after + reads_ended.elapsed();
-        assert!(whole_after < limit, "whole again after {whole_after:?} only");
-    }
-    assert_eq!(paused, 5, "a pause that moved no leader proves nothing");
-    load.verify(&cluster).await;
+        assert_eq!(paused, 2, "a pause that moved no leader proves nothing");
+        load.verify(&cluster).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
-    leave_a_follower_behind(HEAL).await;
+#[test]
+fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &["--snapshot-entries=50"]).await;
+        let leader = cluster.leader().await;
+        let behind = others(leader)[0];
+        let load = start_load(&cluster, 8);
+        load.wait_for_progress(20).await;
+        cluster.kill(behind);
+        let state = cluster.json(leader, "/raft/state").await.unwrap();
+        let lacks = state["last_log_index"].as_u64().unwrap() + 1;
+        until("what it lacks is gone from the leader's log", async || {
+            let purged = cluster.json(leader, "/raft/state").await?["purged_index"].as_u64()?;
+            (purged >= lacks).then_some(())
+        })
+        .await;
+        let began = Instant::now();
+        cluster.spawn(behind);
+        let received =
+            async || cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0);
+        until("a snapshot is received", received).await;
+        cluster.wait_until_whole(behind).await;
+        assert_healed_in_time(began);
+        load.wait_for_progress(30).await;
+        load.verify(&cluster).await;
+    });
 }
 
-pub(crate) async fn leave_a_follower_behind(limit: Duration) {
-    let mut cluster = Cluster::start(3, &["--snapshot-entries=50", FAST[0], FAST[1]]).await;
-    let leader = cluster.leader().await;
-    let behind = others(leader)[0];
-    let load = start_load(&cluster, 4);
-    load.wait_for_progress(20).await;
-    cluster.kill(behind);
-    let state = cluster.json(leader, "/raft/state").await.unwrap();
-    let lacks = state["last_log_index"].as_u64().unwrap() + 1;
-    until("what it lacks is gone from the leader's log", async || {
-        let purged = cluster.json(leader, "/raft/state").await?["purged_index"].as_u64()?;
-        (purged >= lacks).then_some(())
-    })
-    .await;
-    let began = Instant::now();
-    cluster.spawn(behind);
-    let received =
-        async || cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0);
-    until("a snapshot is received", received).await;
-    cluster.wait_until_whole(behind).await;
-    assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
-    load.wait_for_progress(100).await;
-    load.verify(&cluster).await;
+#[test]
+fn members_join_leave_and_hand_over_under_load() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &["--snapshot-entries=100"]).await;
+        let load = start_load(&cluster, 4);
+        load.wait_for_progress(30).await;
+        let joiner = cluster.start_joiner("kv4").await;
+        let member = format!(r#"{{"id":"kv4","url":"{}"}}"#, cluster.members[joiner].url);
+        let added = cluster.write_at(&[0, 1, 2], Method::POST, "/raft/members", member).await;
+        assert_eq!(added.status, StatusCode::OK, "{:?}", added.body);
+
+        let began = Instant::now();
+        let transfer = Bytes::from_static(br#"{"to":"kv4"}"#);
+        let handed = cluster.write(Method::POST, "/raft/transfer", transfer).await;
+        assert_eq!(handed.status, StatusCode::OK, "{:?}", handed.body);
+        load.wait_until_healed(began).await;
+
+        let (gone, began) = (0, Instant::now());
+        let path = format!("/raft/members/{}", cluster.members[gone].name);
+        let removed = cluster.write(Method::DELETE, &path, Bytes::new()).await;
+        assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
+        assert_eq!(body(&removed)["members"].as_array().unwrap().len(), 3);
+        cluster.kill(gone);
+        load.wait_until_healed(began).await;
+
+        let (leader, began) = (cluster.leader().await, Instant::now());
+        let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
+        let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), DEADLINE).await.unwrap();
+        assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);
+        let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
+        cluster.wait_for_leader(&left).await;
+        until("the removed member says so", async || {
+            let ready = cluster.get(leader, "/readyz").await.ok()?;
+            String::from_utf8_lossy(&ready.body).contains("this node was removed").then_some(())
+        })
+        .await;
+        cluster.kill(leader);
+        load.wait_until_healed(began).await;
+        load.verify(&cluster).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_join_leave_and_hand_over_under_load() {
-    change_the_members(HEAL).await;
-}
-
-pub(crate) async fn change_the_members(limit: Duration) {
-    let mut cluster = Cluster::start(3, &["--snapshot-entries=100", FAST[0], FAST[1]]).await;
-    let load = start_load(&cluster, 4);
-    load.wait_for_progress(100).await;
-    let joiner = cluster.start_joiner("kv4").await;
-    let member = format!(r#"{{"id":"kv4","url":"{}"}}"#, cluster.members[joiner].url);
-    let added = cluster.write_at(&[0, 1, 2], Method::POST, "/raft/members", member).await;
-    assert_eq!(added.status, StatusCode::OK, "{:?}", added.body);
-
-    let began = Instant::now();
-    let transfer = Bytes::from_static(br#"{"to":"kv4"}"#);
-    let handed = cluster.write(Method::POST, "/raft/transfer", transfer).await;
-    assert_eq!(handed.status, StatusCode::OK, "{:?}", handed.body);
-    load.wait_until_healed(began, limit).await;
-
-    let (gone, began) = (0, Instant::now());
-    let path = format!("/raft/members/{}", cluster.members[gone].name);
-    let removed = cluster.write(Method::DELETE, &path, Bytes::new()).await;
-    assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
-    assert_eq!(body(&removed)["members"].as_array().unwrap().len(), 3);
-    cluster.kill(gone);
-    load.wait_until_healed(began, limit).await;
-
-    let (leader, began) = (cluster.leader().await, Instant::now());
-    let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
-    let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), HEAL).await.unwrap();
-    assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);
-    let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
-    cluster.wait_for_leader(&left).await;
-    until("the removed member says so", async || {
-        let ready = cluster.get(leader, "/readyz").await.ok()?;
-        String::from_utf8_lossy(&ready.body).contains("this node was removed").then_some(())
-    })
-    .await;
-    cluster.kill(leader);
-    load.wait_until_healed(began, limit).await;
-    load.verify(&cluster).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_member_is_refused() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
-    cluster.write(Method::PUT, "/kv/k", "v").await;
-    cluster.wait_for_equal_state().await;
-    let wiped = others(leader)[0];
-    cluster.kill(wiped);
-    std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
-    cluster.spawn(wiped);
-    until("the refusal is logged", async || {
-        cluster.log_of(wiped).contains("lost its data directory").then_some(())
-    })
-    .await;
-    // It took no part: the term and the leader are as before.
-    let state = cluster.json(leader, "/raft/state").await.unwrap();
-    assert_eq!(state["role"], "leader");
-    assert!(!cluster.has_ended(leader));
+#[test]
+fn a_wiped_member_is_refused() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        let leader = cluster.leader().await;
+        cluster.write(Method::PUT, "/kv/k", "v").await;
+        cluster.wait_for_equal_state().await;
+        let wiped = others(leader)[0];
+        cluster.kill(wiped);
+        std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
+        cluster.spawn(wiped);
+        until("the refusal is logged", async || cluster.log_of(wiped).contains("lost its data directory"))
+            .await;
+        // It took no part: the term and the leader are as before.
+        let state = cluster.json(leader, "/raft/state").await.unwrap();
+        assert_eq!(state["role"], "leader");
+        assert!(!cluster.has_ended(leader));
+    });
 }

@@ -14,11 +14,10 @@ use queuebench_raft::{
     identity::Membership,
     node::NodeConfig,
 };
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 
-use crate::{
-    common::listen,
-    kv_cluster::cluster::{Cluster, HEAL, assert_error, body, until},
-};
+use crate::kv_cluster::cluster::{Cluster, assert_error, bind, body};
 
 const VALUE_BYTES: usize = 500_000;
 
@@ -69,58 +68,62 @@ impl Disk for Share {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn overwriting_one_key_cuts_the_log() {
-    let cluster = Cluster::start(1, &["--quota-bytes=20000000", "--history-revisions=1"]).await;
-    let value = Bytes::from(vec![1; VALUE_BYTES]);
-    for _ in 0..40 {
-        assert_eq!(cluster.write(Method::PUT, "/kv/one", value.clone()).await.status, StatusCode::OK);
-    }
-    // A snapshot is due after 16 MiB, and 8 MiB of what it covers are kept. Its own size depends on how far the history was
-    // compacted at that moment, so only the log has a bound here.
-    let log = cluster.data_dir(0).join("wal");
-    until("the log is cut", async || (bytes_in(&log) < 17_000_000).then_some(())).await;
-    assert!(cluster.metric(0, "raft_log_bytes").await.unwrap() < 12_000_000.0);
+#[test]
+fn overwriting_one_key_cuts_the_log() {
+    simulate(async {
+        let cluster = Cluster::start(1, &["--quota-bytes=20000000", "--history-revisions=1"]).await;
+        let value = Bytes::from(vec![1; VALUE_BYTES]);
+        for _ in 0..40 {
+            assert_eq!(cluster.write(Method::PUT, "/kv/one", value.clone()).await.status, StatusCode::OK);
+        }
+        // A snapshot is due after 16 MiB, and 8 MiB of what it covers are kept. Its own size depends on how far the history was
+        // compacted at that moment, so only the log has a bound here.
+        let log = cluster.data_dir(0).join("wal");
+        until("the log is cut", async || bytes_in(&log) < 17_000_000).await;
+        assert!(cluster.metric(0, "raft_log_bytes").await.unwrap() < 12_000_000.0);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_below_the_quota_answers_507_until_deletes_make_room() {
-    let dir = tempfile::tempdir().unwrap();
-    let (listener, url) = listen().await;
-    let config = NodeConfig::new("only", &url, Membership::Founder(vec![url.clone()]), dir.path());
-    let disk = Arc::new(Share { dir: dir.path().into(), bytes: 24 << 20 });
-    let server = KvServer::start_on(listener.into(), config.into(), disk).await.unwrap();
-    let client = HttpClient::with_tls(None);
-    let ask = async |method: Method, key: u32| {
-        let value = Bytes::from(vec![1; if method == Method::PUT { VALUE_BYTES } else { 0 }]);
-        client.send(method, &format!("{url}/kv/{key}"), &[], value, HEAL).await.unwrap()
-    };
-    let until_ok = async |method: Method, key| {
-        let is_ok = async || (ask(method.clone(), key).await.status == StatusCode::OK).then_some(());
-        until(&format!("{method} {key}"), is_ok).await;
-    };
-    // Their history would not fit.
-    for _ in 0..12 {
-        until_ok(Method::PUT, 0).await;
-    }
-    let mut keys = 1;
-    let refused = loop {
-        let answer = ask(Method::PUT, keys).await;
-        match answer.status {
-            StatusCode::OK => keys += 1,
-            // The room may end between the two checks of one write.
-            StatusCode::TOO_MANY_REQUESTS => {}
-            _ => break answer,
+#[test]
+fn a_disk_below_the_quota_answers_507_until_deletes_make_room() {
+    simulate(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (listener, url) = bind().await;
+        let config = NodeConfig::new("only", &url, Membership::Founder(vec![url.clone()]), dir.path());
+        let disk = Arc::new(Share { dir: dir.path().into(), bytes: 24 << 20 });
+        let server = KvServer::start_at(listener, config.into(), disk).await.unwrap();
+        let client = HttpClient::with_tls(None);
+        let ask = async |method: Method, key: u32| {
+            let value = Bytes::from(vec![1; if method == Method::PUT { VALUE_BYTES } else { 0 }]);
+            client.send(method, &format!("{url}/kv/{key}"), &[], value, DEADLINE).await.unwrap()
+        };
+        let until_ok = async |method: Method, key| {
+            let is_ok = async || ask(method.clone(), key).await.status == StatusCode::OK;
+            until(&format!("{method} {key}"), is_ok).await;
+        };
+        // Their history would not fit.
+        for _ in 0..12 {
+            until_ok(Method::PUT, 0).await;
         }
-        assert!(keys < 20, "the disk has no room for a snapshot of so many values");
-    };
-    assert_error(&refused, StatusCode::INSUFFICIENT_STORAGE, "no_space");
-    assert!(body(&refused)["message"].as_str().unwrap().starts_with("database space exceeded"));
-    assert_eq!(ask(Method::GET, 0).await.body.len(), VALUE_BYTES);
-    for key in 0..keys {
-        until_ok(Method::DELETE, key).await;
-    }
-    until_ok(Method::PUT, 0).await;
-    assert_eq!(*server.kv().node().fatal().borrow(), None);
-    server.shutdown().await;
+        let mut keys = 1;
+        let refused = loop {
+            let answer = ask(Method::PUT, keys).await;
+            match answer.status {
+                StatusCode::OK => keys += 1,
+                // The room may end between the two checks of one write.
+                StatusCode::TOO_MANY_REQUESTS => {}
+                _ => break answer,
+            }
+            assert!(keys < 20, "the disk has no room for a snapshot of so many values");
+        };
+        assert_error(&refused, StatusCode::INSUFFICIENT_STORAGE, "no_space");
+        assert!(body(&refused)["message"].as_str().unwrap().starts_with("database space exceeded"));
+        assert_eq!(ask(Method::GET, 0).await.body.len(), VALUE_BYTES);
+        for key in 0..keys {
+            until_ok(Method::DELETE, key).await;
+        }
+        until_ok(Method::PUT, 0).await;
+        assert_eq!(*server.kv().node().fatal().borrow(), None);
+        server.shutdown().await;
+    });
 }

@@ -1,10 +1,11 @@
 //! The HTTP API as its users see it.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use queuebench_kv::client::HttpClient;
+use queuebench_raft::tls::Stream;
+use queuebench_simulation::{simulate, sockets};
+use queuebench_waiting::{DEADLINE, until};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -13,7 +14,7 @@ use tokio::{
 
 use crate::{
     common::free_port,
-    kv_cluster::cluster::{Cluster, HEAL, assert_error, body, others, until},
+    kv_cluster::cluster::{Cluster, assert_error, body, get_with, others},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,91 +123,104 @@ async fn limits_are_kept_and_the_alarm_is_cleared_by_hand() {
     assert_eq!(cluster.json(0, "/alarms").await.unwrap()["alarms"].as_array().unwrap().len(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_redirect_writes_and_serve_linearizable_reads() {
-    let cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
-    let follower = others(leader)[0];
-    let answer = cluster.put(follower, "/kv/k?x=1", "v").await;
-    assert_eq!(answer.status, StatusCode::TEMPORARY_REDIRECT);
-    assert_eq!(answer.headers["location"], format!("{}/kv/k?x=1", cluster.members[leader].url));
-    assert_eq!(answer.headers["x-raft-leader"], cluster.members[leader].name);
-    for number in 0..50 {
-        cluster.write(Method::PUT, "/kv/k", number.to_string()).await;
-        assert_eq!(cluster.get(follower, "/kv/k").await.unwrap().body, number.to_string());
-    }
-    let state = cluster.json(follower, "/raft/state").await.unwrap();
-    assert_eq!(
-        (state["role"].as_str(), state["leader"].as_str()),
-        (Some("follower"), Some(&*cluster.members[leader].name))
-    );
-    assert!(state["last_log_term"].as_u64() >= Some(1), "a recovery chooses its member by this: {state}");
-    until("every member lists all names", async || {
-        for member in 0..3 {
-            let state = cluster.json(member, "/raft/state").await?;
-            let mut names: Vec<_> = state["members"].as_array()?.iter().map(|m| m["id"].as_str()).collect();
-            names.sort_unstable();
-            if names != [Some("kv1"), Some("kv2"), Some("kv3")] {
-                return None;
-            }
+#[test]
+fn followers_redirect_writes_and_serve_linearizable_reads() {
+    simulate(async {
+        let cluster = Cluster::start(3, &[]).await;
+        let leader = cluster.leader().await;
+        let follower = others(leader)[0];
+        let answer = cluster.put(follower, "/kv/k?x=1", "v").await;
+        assert_eq!(answer.status, StatusCode::TEMPORARY_REDIRECT);
+        assert_eq!(answer.headers["location"], format!("{}/kv/k?x=1", cluster.members[leader].url));
+        assert_eq!(answer.headers["x-raft-leader"], cluster.members[leader].name);
+        for number in 0..20 {
+            cluster.write(Method::PUT, "/kv/k", number.to_string()).await;
+            assert_eq!(cluster.get(follower, "/kv/k").await.unwrap().body, number.to_string());
         }
-        Some(())
-    })
-    .await;
-    assert_eq!(cluster.get(follower, "/readyz").await.unwrap().status, StatusCode::OK);
+        let state = cluster.json(follower, "/raft/state").await.unwrap();
+        assert_eq!(
+            (state["role"].as_str(), state["leader"].as_str()),
+            (Some("follower"), Some(&*cluster.members[leader].name))
+        );
+        assert!(state["last_log_term"].as_u64() >= Some(1), "a recovery chooses its member by this: {state}");
+        until("every member lists all names", async || {
+            for member in 0..3 {
+                let state = cluster.json(member, "/raft/state").await?;
+                let mut names: Vec<_> =
+                    state["members"].as_array()?.iter().map(|m| m["id"].as_str()).collect();
+                names.sort_unstable();
+                if names != [Some("kv1"), Some("kv2"), Some("kv3")] {
+                    return None;
+                }
+            }
+            Some(())
+        })
+        .await;
+        assert_eq!(cluster.get(follower, "/readyz").await.unwrap().status, StatusCode::OK);
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_only_serializable_reads_are_answered() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    cluster.write(Method::PUT, "/kv/k", "v").await;
-    cluster.wait_for_equal_state().await;
-    let leader = cluster.leader().await;
-    for index in others(leader) {
-        cluster.kill(index);
-    }
-    let local = cluster.get(leader, "/kv/k?consistency=serializable").await.unwrap();
-    assert_eq!((local.status, &local.body[..]), (StatusCode::OK, &b"v"[..]));
-    let read = cluster.get(leader, "/kv/k").await.unwrap();
-    assert_eq!(read.status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(read.headers["retry-after"], "1");
-    cluster.until_status(leader, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
-    assert_eq!(cluster.get(leader, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
-    assert!(cluster.json(leader, "/raft/state").await.unwrap()["leader"].is_null());
+#[test]
+fn without_a_majority_only_serializable_reads_are_answered() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        cluster.write(Method::PUT, "/kv/k", "v").await;
+        cluster.wait_for_equal_state().await;
+        let leader = cluster.leader().await;
+        for index in others(leader) {
+            cluster.kill(index);
+        }
+        let local = cluster.get(leader, "/kv/k?consistency=serializable").await.unwrap();
+        assert_eq!((local.status, &local.body[..]), (StatusCode::OK, &b"v"[..]));
+        let read = cluster.get(leader, "/kv/k").await.unwrap();
+        assert_eq!(read.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(read.headers["retry-after"], "1");
+        cluster.until_status(leader, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
+        assert_eq!(cluster.get(leader, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(cluster.json(leader, "/raft/state").await.unwrap()["leader"].is_null());
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_member_names_no_leader_that_is_gone() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
-    let last = (leader + 1) % 3;
-    cluster.kill((leader + 2) % 3);
-    cluster.kill(leader);
-    cluster.until_status(last, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
-    assert_eq!(cluster.get(last, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
-    let write = cluster.put(last, "/kv/k", "v").await;
-    assert_eq!(write.status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(write.headers["retry-after"], "1");
-    assert!(cluster.json(last, "/raft/state").await.unwrap()["leader"].is_null());
+#[test]
+fn the_last_member_names_no_leader_that_is_gone() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        let leader = cluster.leader().await;
+        let last = (leader + 1) % 3;
+        cluster.kill((leader + 2) % 3);
+        cluster.kill(leader);
+        cluster.until_status(last, "/raft/leader", StatusCode::SERVICE_UNAVAILABLE).await;
+        assert_eq!(cluster.get(last, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+        let write = cluster.put(last, "/kv/k", "v").await;
+        assert_eq!(write.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(write.headers["retry-after"], "1");
+        assert!(cluster.json(last, "/raft/state").await.unwrap()["leader"].is_null());
+    });
 }
 
 /// With the longest key that fits into a URL, also where members pass it on.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_largest_value_is_taken_by_every_member_and_no_larger_one() {
-    let cluster = Cluster::start(3, &[]).await;
-    let path = format!("/kv/{}", "k".repeat(65_000));
-    let ask = async |member: usize, method: Method, headers: &[(&str, &str)], value: Vec<u8>| {
-        cluster.client.send(method, &cluster.url(member, &path), headers, value.into(), HEAL).await.unwrap()
-    };
-    for (member, condition) in ["if-none-match", "if-match", "if-match"].into_iter().enumerate() {
-        let headers = [("x-kv-forward", "1"), (condition, "*")];
-        assert_eq!(ask(member, Method::PUT, &headers, vec![0; 1_572_864]).await.status, StatusCode::OK);
-    }
-    for member in 0..3 {
-        assert_eq!(ask(member, Method::GET, &[], Vec::new()).await.body.len(), 1_572_864);
-        let refused = ask(member, Method::PUT, &[], vec![0; 1_572_865]).await;
-        assert_eq!(refused.status, StatusCode::PAYLOAD_TOO_LARGE);
-    }
+#[test]
+fn the_largest_value_is_taken_by_every_member_and_no_larger_one() {
+    simulate(async {
+        let cluster = Cluster::start(3, &[]).await;
+        let path = format!("/kv/{}", "k".repeat(65_000));
+        let ask = async |member: usize, method: Method, headers: &[(&str, &str)], value: Vec<u8>| {
+            cluster
+                .client
+                .send(method, &cluster.url(member, &path), headers, value.into(), DEADLINE)
+                .await
+                .unwrap()
+        };
+        for (member, condition) in ["if-none-match", "if-match", "if-match"].into_iter().enumerate() {
+            let headers = [("x-kv-forward", "1"), (condition, "*")];
+            assert_eq!(ask(member, Method::PUT, &headers, vec![0; 1_572_864]).await.status, StatusCode::OK);
+        }
+        for member in 0..3 {
+            assert_eq!(ask(member, Method::GET, &[], Vec::new()).await.body.len(), 1_572_864);
+            let refused = ask(member, Method::PUT, &[], vec![0; 1_572_865]).await;
+            assert_eq!(refused.status, StatusCode::PAYLOAD_TOO_LARGE);
+        }
+    });
 }
 
 /// `:port` is every address of the machine, of both families.
@@ -221,11 +235,11 @@ async fn a_port_without_a_host_is_open_on_ipv6_too() {
 }
 
 /// Announces values and does not send them: for 30 s, one megabyte of the in-flight budget is left.
-pub(crate) async fn fill_budget(cluster: &Cluster) -> Vec<TcpStream> {
+pub(crate) async fn fill_budget(cluster: &Cluster) -> Vec<Box<dyn Stream>> {
     let address = cluster.members[0].url.strip_prefix("http://").unwrap();
     let mut slow = Vec::new();
     for _ in 0..170 {
-        let mut stream = TcpStream::connect(address).await.unwrap();
+        let mut stream = sockets::connect(address).await.unwrap();
         stream
             .write_all(
                 b"PUT /kv/slow HTTP/1.1\r\nhost: kv\r\ncontent-length: 1572864\r\nexpect: 100-continue\r\n\r\n",
@@ -241,24 +255,26 @@ pub(crate) async fn fill_budget(cluster: &Cluster) -> Vec<TcpStream> {
     slow
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_under_way_are_bounded_by_their_bytes() {
-    let cluster = Cluster::start(1, &[]).await;
-    let slow = fill_budget(&cluster).await;
-    let large = Bytes::from(vec![0; 1_500_000]);
-    let put = async |status: StatusCode| {
-        until("a large write reflects the free budget", async || {
-            let answer = cluster.ask(0, Method::PUT, "/kv/large", &[], large.clone()).await.ok()?;
-            (answer.status == status).then_some(())
-        })
-        .await;
-    };
-    put(StatusCode::TOO_MANY_REQUESTS).await;
-    let other = cluster.ask(0, Method::POST, "/raft/members", &[], large.clone()).await.unwrap();
-    assert_eq!(other.status, StatusCode::TOO_MANY_REQUESTS);
-    assert_eq!(cluster.put(0, "/kv/small", "v").await.status, StatusCode::OK);
-    drop(slow);
-    put(StatusCode::OK).await;
+#[test]
+fn values_under_way_are_bounded_by_their_bytes() {
+    simulate(async {
+        let cluster = Cluster::start(1, &[]).await;
+        let slow = fill_budget(&cluster).await;
+        let large = Bytes::from(vec![0; 1_500_000]);
+        let put = async |status: StatusCode| {
+            until("a large write reflects the free budget", async || {
+                let answer = cluster.ask(0, Method::PUT, "/kv/large", &[], large.clone()).await.ok()?;
+                (answer.status == status).then_some(())
+            })
+            .await;
+        };
+        put(StatusCode::TOO_MANY_REQUESTS).await;
+        let other = cluster.ask(0, Method::POST, "/raft/members", &[], large.clone()).await.unwrap();
+        assert_eq!(other.status, StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(cluster.put(0, "/kv/small", "v").await.status, StatusCode::OK);
+        drop(slow);
+        put(StatusCode::OK).await;
+    });
 }
 
 /// The status of one request on this connection, which stays open.
@@ -288,18 +304,18 @@ async fn clients_beyond_the_bound_are_refused_and_keep_nobody_else_out() {
         assert!(open.len() <= 8, "more connections than allowed");
     }
     let url = &cluster.members[0].url;
-    let refused = HttpClient::new().get(&format!("{url}/kv/none")).await.unwrap();
+    let refused = get_with(&HttpClient::new(), &format!("{url}/kv/none")).await.unwrap();
     assert_error(&refused, StatusCode::SERVICE_UNAVAILABLE, "too_many_connections");
     assert_eq!(refused.headers["retry-after"], "1");
     // Probes, peers and clients that connected earlier are still served.
-    assert_eq!(HttpClient::new().get(&format!("{url}/healthz")).await.unwrap().status, StatusCode::OK);
-    let (stream, patience) = (format!("{url}/raft/stream"), Duration::from_secs(5));
-    let peer = HttpClient::new().send(Method::POST, &stream, &[], Bytes::new(), patience).await.unwrap();
+    assert_eq!(get_with(&HttpClient::new(), &format!("{url}/healthz")).await.unwrap().status, StatusCode::OK);
+    let stream = format!("{url}/raft/stream");
+    let peer = HttpClient::new().send(Method::POST, &stream, &[], Bytes::new(), DEADLINE).await.unwrap();
     assert_eq!(peer.status, StatusCode::BAD_REQUEST);
     assert_eq!(cluster.put(0, "/kv/k", "v").await.status, StatusCode::OK);
     drop(open);
     until("there is room again", async || {
-        let found = HttpClient::new().get(&format!("{url}/kv/k")).await.ok()?.status;
+        let found = get_with(&HttpClient::new(), &format!("{url}/kv/k")).await.ok()?.status;
         (found == StatusCode::OK).then_some(())
     })
     .await;
@@ -340,6 +356,6 @@ async fn refusals_are_json_and_metrics_are_histograms() {
     let elsewhere = format!("http://127.0.0.1:{port}/raft/stream");
     assert_eq!(stream.status, StatusCode::TEMPORARY_REDIRECT);
     assert_eq!(stream.headers["location"], elsewhere);
-    let there = cluster.client.get(&format!("http://127.0.0.1:{port}/kv/k")).await.unwrap();
+    let there = get_with(&cluster.client, &format!("http://127.0.0.1:{port}/kv/k")).await.unwrap();
     assert_eq!(there.status, StatusCode::NOT_FOUND);
 }

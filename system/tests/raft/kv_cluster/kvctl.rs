@@ -6,12 +6,20 @@ use std::{
 };
 
 use http::StatusCode;
+use queuebench_waiting::{DEADLINE, until};
 use serde_json::{Value, json};
 
-use crate::kv_cluster::cluster::{Cluster, others, until};
+use crate::kv_cluster::cluster::{Cluster, others};
+
+/// The program, with a time limit that a flag overrides.
+pub(crate) fn command() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+    command.env("KV_TIMEOUT", DEADLINE.as_secs().to_string());
+    command
+}
 
 fn kvctl(seeds: &str, args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["--seeds", seeds]).args(args).output().unwrap()
+    command().args(["--seeds", seeds]).args(args).output().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -32,7 +40,7 @@ async fn kvctl_prints_and_exits_as_documented() {
     assert_eq!(run(&["del", "k 1", "--count"]), (0, "0\n".into()));
     // Standard input may hold any bytes, including a dash.
     for (value, length) in [(&b"a\0\xff"[..], 3), (b"-", 1), (b"", 0)] {
-        let mut put = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+        let mut put = command();
         put.args(["--seeds", &seeds, "put", "piped", "-"]).stdin(Stdio::piped()).stdout(Stdio::null());
         let mut put = put.spawn().unwrap();
         put.stdin.take().unwrap().write_all(value).unwrap();
@@ -45,7 +53,7 @@ async fn kvctl_prints_and_exits_as_documented() {
     assert_eq!(run(&["put", "below", "-5"]), (0, "OK\n".into()));
     // The node that is asked may hear of it a moment later.
     let there = || run(&["get", "below", "--serializable", "--timeout", "5s"]).0 == 0;
-    until("the node that answers has the key", async || there().then_some(())).await;
+    until("the node that answers has the key", async || there()).await;
     let nobody = kvctl(&cluster.members[dead].url, &["--timeout", "0.3", "get", "k"]);
     assert_eq!(nobody.status.code(), Some(3));
 
@@ -82,14 +90,20 @@ async fn one_reachable_node_is_enough_for_kvctl() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kvctl_says_when_a_write_may_have_been_done() {
-    // The leader stays leader long after it last heard from the others.
-    let cluster = Cluster::start(3, &["--election-ms=10000"]).await;
+    let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     for other in others(leader) {
-        cluster.signal(other, "STOP");
+        cluster.pause(other);
     }
-    let output = kvctl(&cluster.members[leader].url, &["--timeout", "1", "put", "k", "v"]);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(3), "{said}");
+    let log_length = async || cluster.json(leader, "/raft/state").await.unwrap()["last_log_index"].clone();
+    let before = log_length().await;
+    // A run that ends before it has sent its write rightly says something else.
+    let said = until("a write reaches the leader", async || {
+        let output = kvctl(&cluster.members[leader].url, &["--timeout", "1", "put", "k", "v"]);
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(3), "{said}");
+        if log_length().await == before { Err(said) } else { Ok(said) }
+    })
+    .await;
     assert!(said.contains("may have been done"), "{said}");
 }

@@ -1,16 +1,14 @@
 //! Disks that come back older or empty, and the recovery procedures of `docs/system/kv.md`.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    process::{Command, Output},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, process::Output};
 
 use http::{Method, StatusCode};
+use queuebench_simulation::simulate;
+use queuebench_waiting::until;
 
 use crate::{
     common::copy_dir,
-    kv_cluster::cluster::{Cluster, until},
+    kv_cluster::{cluster::Cluster, kvctl},
 };
 
 /// A stopped cluster of three, in which the members `behind` are restored to before the last write.
@@ -65,115 +63,125 @@ async fn join(cluster: &mut Cluster, leader: usize, name: &str) -> usize {
     joiner
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolled_back_member_is_excluded_until_it_is_added_again() {
-    let mut cluster = roll_back(&[0]).await;
-    cluster.spawn_all();
-    assert_excluded(&mut cluster, 0, "came back with an older copy").await;
-    let leader = cluster.wait_for_leader(&[1, 2]).await;
-    assert_eq!(cluster.get(leader, "/kv/k").await.unwrap().body, "new");
-    cluster.stop(0).await;
-    let removed = cluster.write_at(&[1, 2], Method::DELETE, "/raft/members/kv1", "").await;
-    assert_eq!(removed.status, StatusCode::OK);
-    let again = join(&mut cluster, leader, "kv1").await;
-    assert_eq!(cluster.get(again, "/kv/k").await.unwrap().body, "new");
+#[test]
+fn a_rolled_back_member_is_excluded_until_it_is_added_again() {
+    simulate(async {
+        let mut cluster = roll_back(&[0]).await;
+        cluster.spawn_all();
+        assert_excluded(&mut cluster, 0, "came back with an older copy").await;
+        let leader = cluster.wait_for_leader(&[1, 2]).await;
+        assert_eq!(cluster.get(leader, "/kv/k").await.unwrap().body, "new");
+        cluster.stop(0).await;
+        let removed = cluster.write_at(&[1, 2], Method::DELETE, "/raft/members/kv1", "").await;
+        assert_eq!(removed.status, StatusCode::OK);
+        let again = join(&mut cluster, leader, "kv1").await;
+        assert_eq!(cluster.get(again, "/kv/k").await.unwrap().body, "new");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_detects_a_member_restored_from_a_live_copy() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    cluster.write(Method::PUT, "/kv/k", "old").await;
-    cluster.wait_for_equal_state().await;
-    let member = (cluster.leader().await + 1) % 3;
-    let saved = tempfile::tempdir().unwrap();
-    copy_dir(&cluster.data_dir(member), saved.path());
-    cluster.write(Method::PUT, "/kv/k", "new").await;
-    cluster.wait_for_equal_state().await;
-    cluster.stop(member).await;
-    copy_dir(saved.path(), &cluster.data_dir(member));
-    cluster.spawn(member);
-    assert_excluded(&mut cluster, member, "came back with an older copy").await;
+#[test]
+fn a_leader_detects_a_member_restored_from_a_live_copy() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        cluster.write(Method::PUT, "/kv/k", "old").await;
+        cluster.wait_for_equal_state().await;
+        let member = (cluster.leader().await + 1) % 3;
+        let saved = tempfile::tempdir().unwrap();
+        copy_dir(&cluster.data_dir(member), saved.path());
+        cluster.write(Method::PUT, "/kv/k", "new").await;
+        cluster.wait_for_equal_state().await;
+        cluster.stop(member).await;
+        copy_dir(saved.path(), &cluster.data_dir(member));
+        cluster.spawn(member);
+        assert_excluded(&mut cluster, member, "came back with an older copy").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() {
-    let mut cluster = roll_back(&[0, 1]).await;
-    cluster.spawn(2);
-    cluster.until_status(2, "/healthz", StatusCode::OK).await;
-    for index in [0, 1] {
-        cluster.spawn(index);
-    }
-    for index in [0, 1] {
-        assert_excluded(&mut cluster, index, "came back with an older copy").await;
-    }
-    assert_eq!(cluster.get(2, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
-    // The administrator declares this member's state authoritative.
-    cluster.stop_all().await;
-    cluster.spawn_with(2, &["--force-new-cluster"]);
-    cluster.wait_for_leader(&[2]).await;
-    join(&mut cluster, 2, "kv1").await;
-    // Leaving the flag set does no harm.
-    cluster.stop(2).await;
-    cluster.spawn_with(2, &["--force-new-cluster"]);
-    cluster.wait_for_leader(&[2, 3]).await;
-    let members = cluster.json(2, "/raft/members").await.unwrap();
-    assert_eq!(members["members"].as_array().unwrap().len(), 2, "{members}");
-    // Either of them may lead now.
-    assert_eq!(cluster.write_at(&[2, 3], Method::GET, "/kv/k", "").await.body, "new");
-    // After a start without the flag, it acts again.
-    cluster.stop(3).await;
-    cluster.stop(2).await;
-    cluster.spawn(2);
-    cluster.until_status(2, "/healthz", StatusCode::OK).await;
-    cluster.stop(2).await;
-    cluster.spawn_with(2, &["--force-new-cluster"]);
-    cluster.wait_for_leader(&[2]).await;
-    assert_eq!(cluster.get(2, "/kv/k").await.unwrap().body, "new");
+#[test]
+fn a_rolled_back_majority_elects_no_leader_while_the_intact_member_runs() {
+    simulate(async {
+        let mut cluster = roll_back(&[0, 1]).await;
+        cluster.spawn(2);
+        cluster.until_status(2, "/healthz", StatusCode::OK).await;
+        for index in [0, 1] {
+            cluster.spawn(index);
+        }
+        for index in [0, 1] {
+            assert_excluded(&mut cluster, index, "came back with an older copy").await;
+        }
+        assert_eq!(cluster.get(2, "/readyz").await.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+        // The administrator declares this member's state authoritative.
+        cluster.stop_all().await;
+        cluster.spawn_with(2, &["--force-new-cluster"]);
+        cluster.wait_for_leader(&[2]).await;
+        join(&mut cluster, 2, "kv1").await;
+        // Leaving the flag set does no harm.
+        cluster.stop(2).await;
+        cluster.spawn_with(2, &["--force-new-cluster"]);
+        cluster.wait_for_leader(&[2, 3]).await;
+        let members = cluster.json(2, "/raft/members").await.unwrap();
+        assert_eq!(members["members"].as_array().unwrap().len(), 2, "{members}");
+        // Either of them may lead now.
+        assert_eq!(cluster.write_at(&[2, 3], Method::GET, "/kv/k", "").await.body, "new");
+        // After a start without the flag, it acts again.
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        cluster.spawn(2);
+        cluster.until_status(2, "/healthz", StatusCode::OK).await;
+        cluster.stop(2).await;
+        cluster.spawn_with(2, &["--force-new-cluster"]);
+        cluster.wait_for_leader(&[2]).await;
+        assert_eq!(cluster.get(2, "/kv/k").await.unwrap().body, "new");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_intact_member_that_returns_to_a_rolled_back_majority_is_excluded() {
-    let mut cluster = roll_back(&[0, 1]).await;
-    for index in [0, 1] {
-        cluster.spawn(index);
-    }
-    cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "other").await;
-    cluster.spawn(2);
-    assert_excluded(&mut cluster, 2, "came back with an older copy").await;
-    cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "again").await;
-    // The decision survives a restart.
-    cluster.stop(0).await;
-    cluster.spawn(0);
-    cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "and again").await;
+#[test]
+fn an_intact_member_that_returns_to_a_rolled_back_majority_is_excluded() {
+    simulate(async {
+        let mut cluster = roll_back(&[0, 1]).await;
+        for index in [0, 1] {
+            cluster.spawn(index);
+        }
+        cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "other").await;
+        cluster.spawn(2);
+        assert_excluded(&mut cluster, 2, "came back with an older copy").await;
+        cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "again").await;
+        // The decision survives a restart.
+        cluster.stop(0).await;
+        cluster.spawn(0);
+        cluster.write_at(&[0, 1], Method::PUT, "/kv/k", "and again").await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn empty_disks_do_not_bootstrap_while_a_founder_is_down_or_has_data() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    cluster.write(Method::PUT, "/kv/k", "v").await;
-    cluster.wait_for_equal_state().await;
-    cluster.stop_all().await;
-    for index in [0, 1] {
-        fs::remove_dir_all(cluster.data_dir(index)).unwrap();
-        cluster.spawn(index);
-    }
-    for index in [0, 1] {
-        until("it waits for the last founder", async || {
-            let ready = cluster.get(index, "/readyz").await.ok()?;
-            let said = String::from_utf8_lossy(&ready.body).into_owned();
-            said.contains(&format!("{}: connection", cluster.members[2].url)).then_some(())
-        })
-        .await;
-    }
-    cluster.spawn(2);
-    for index in [0, 1] {
-        assert_excluded(&mut cluster, index, "lost its data directory").await;
-    }
-    assert_eq!(cluster.json(2, "/raft/state").await.unwrap()["members"].as_array().unwrap().len(), 3);
+#[test]
+fn empty_disks_do_not_bootstrap_while_a_founder_is_down_or_has_data() {
+    simulate(async {
+        let mut cluster = Cluster::start(3, &[]).await;
+        cluster.write(Method::PUT, "/kv/k", "v").await;
+        cluster.wait_for_equal_state().await;
+        cluster.stop_all().await;
+        for index in [0, 1] {
+            fs::remove_dir_all(cluster.data_dir(index)).unwrap();
+            cluster.spawn(index);
+        }
+        for index in [0, 1] {
+            until("it waits for the last founder", async || {
+                let ready = cluster.get(index, "/readyz").await.ok()?;
+                let said = String::from_utf8_lossy(&ready.body).into_owned();
+                said.contains(&format!("{}: connection", cluster.members[2].url)).then_some(())
+            })
+            .await;
+        }
+        cluster.spawn(2);
+        for index in [0, 1] {
+            assert_excluded(&mut cluster, index, "lost its data directory").await;
+        }
+        assert_eq!(cluster.json(2, "/raft/state").await.unwrap()["members"].as_array().unwrap().len(), 3);
+    });
 }
 
 fn kvctl(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_kvctl")).args(args).output().unwrap()
+    kvctl::command().args(args).output().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,12 +5,14 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use queuebench_simulation::simulate;
+use queuebench_waiting::until;
 use rand::{RngExt as _, SeedableRng as _, seq::IndexedRandom as _};
 use serde_json::json;
 
 use crate::{
     common::seeds,
-    kv_cluster::cluster::{Cluster, assert_error, body, until},
+    kv_cluster::cluster::{Cluster, assert_error, body},
 };
 
 /// The store, and what the operator knows about it.
@@ -104,7 +106,7 @@ impl Store {
             let path = format!("/kv/{step}-{member}");
             if self.has_majority() {
                 self.cluster.until_status(member, "/readyz", StatusCode::OK).await;
-                until("a write", async || self.takes_a_write(member, &path).await.then_some(())).await;
+                until("a write", async || self.takes_a_write(member, &path).await).await;
                 self.acknowledged.push(path);
             } else {
                 self.cluster.until_status(member, "/healthz", StatusCode::OK).await;
@@ -146,31 +148,30 @@ async fn operate(seed: u64, steps: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_that_would_take_the_majority_is_refused() {
-    let mut store = Store::start().await;
-    store.check(0).await;
-    let leader = store.cluster.leader().await;
-    until("the leader in the log", async || {
-        store.cluster.log_of(leader).contains("a leader is elected").then_some(())
-    })
-    .await;
-    // The removal follows the death at once, before any timeout has noticed it.
-    store.kill((leader + 1) % 3);
-    store.remove((leader + 2) % 3).await;
-    store.check(1).await;
+#[test]
+fn a_removal_that_would_take_the_majority_is_refused() {
+    simulate(async {
+        let mut store = Store::start().await;
+        store.check(0).await;
+        let leader = store.cluster.leader().await;
+        until("the leader in the log", async || store.cluster.log_of(leader).contains("a leader is elected"))
+            .await;
+        // The removal follows the death at once, before any timeout has noticed it.
+        store.kill((leader + 1) % 3);
+        store.remove((leader + 2) % 3).await;
+        store.check(1).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs more than ten seconds"]
-async fn the_store_outlasts_its_operator() {
-    operate(1, 12).await;
+#[test]
+fn the_store_outlasts_its_operator() {
+    simulate(operate(1, 12));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[test]
 #[ignore = "needs minutes"]
-async fn long_check_the_store_outlasts_its_operator() {
+fn long_check_the_store_outlasts_its_operator() {
     for seed in seeds(4) {
-        operate(seed, 30).await;
+        simulate(operate(seed, 30));
     }
 }

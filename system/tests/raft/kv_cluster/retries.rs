@@ -18,27 +18,34 @@ use queuebench_raft::{
     node::{NodeConfig, WriteError},
 };
 use queuebench_service::telemetry::metrics::Registry;
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 use tempfile::TempDir;
 
 use crate::{
     common::listen,
     kv_cluster::{
-        cluster::{Cluster, HEAL, assert_error, body, others, until},
+        cluster::{Cluster, assert_error, body, heal_network, others, route},
         grpc::keys,
     },
+    process::LONG_ELECTION_TIMEOUT,
 };
 
 const ID: (&str, &str) = ("idempotency-key", "once");
 static VALUE: [u8; 200_000] = [7; 200_000];
 
-/// A store of one member that leads.
+/// A store of one member that leads. Its disk may hang, so it runs on real time.
 async fn single_member() -> (KvServer, MemoryDisk, TempDir) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryDisk::new());
     let (listener, url) = listen().await;
     let founders = Membership::Founder(vec![url.clone()]);
-    let config = NodeConfig { segment_bytes: 1 << 16, ..NodeConfig::new("kv1", &url, founders, dir.path()) };
+    let config = NodeConfig {
+        segment_bytes: 1 << 16,
+        election_timeout: LONG_ELECTION_TIMEOUT,
+        ..NodeConfig::new("kv1", &url, founders, dir.path())
+    };
     let server = KvServer::start_on(listener.into(), config.into(), Arc::new(disk.clone())).await.unwrap();
-    KvClient::new(&[url], HEAL).put(b"first", "1".into()).await.unwrap();
+    KvClient::new(&[url], DEADLINE).put(b"first", "1".into()).await.unwrap();
     (server, disk, dir)
 }
 
@@ -46,7 +53,7 @@ async fn single_member() -> (KvServer, MemoryDisk, TempDir) {
 async fn put(cluster: &Cluster, member: usize, key: &str) -> HttpAnswer {
     let url = cluster.url(member, &format!("/kv/{key}"));
     let value = Bytes::from_static(&VALUE);
-    cluster.client.send(Method::PUT, &url, &[ID, (FORWARD, "1")], value, HEAL).await.unwrap()
+    cluster.client.send(Method::PUT, &url, &[ID, (FORWARD, "1")], value, DEADLINE).await.unwrap()
 }
 
 async fn until_replicating(cluster: &Cluster, member: usize) {
@@ -102,117 +109,123 @@ async fn retries_wait_for_a_write_that_was_dropped_or_timed_out() {
     server.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_value_crosses_each_link_once_however_it_is_retried() {
-    // The leader stays leader, however busy the machine is.
-    let cluster = Cluster::start_with_links(3, &["--election-ms=10000"]).await;
-    cluster.write(Method::PUT, "/kv/first", "1").await;
-    let leader = cluster.leader().await;
-    let [one, other] = others(leader)[..] else { unreachable!() };
-    let before = last_log_index(&cluster, leader).await;
-    let hold = |held| {
-        for follower in [one, other] {
-            cluster.link(leader, follower).hold_large_requests.send_replace(held);
-        }
-    };
-    hold(true);
-    put_and_hang_up(&cluster, one, "k").await;
-    until_replicating(&cluster, leader).await;
+#[test]
+fn a_value_crosses_each_link_once_however_it_is_retried() {
+    simulate(async {
+        // The leader stays leader while its entries are held back.
+        let cluster = Cluster::start(3, &["--election-ms=10000"]).await;
+        cluster.write(Method::PUT, "/kv/first", "1").await;
+        let leader = cluster.leader().await;
+        let [one, other] = others(leader)[..] else { unreachable!() };
+        let before = last_log_index(&cluster, leader).await;
+        let hold = |held| {
+            for follower in [one, other] {
+                route(leader, follower).hold_large_requests.send_replace(held);
+            }
+        };
+        hold(true);
+        put_and_hang_up(&cluster, one, "k").await;
+        until_replicating(&cluster, leader).await;
 
-    let over_grpc = async |member| {
-        let request =
-            PutRequest { key: "k".into(), value: Bytes::from_static(&VALUE), request_id: ID.1.into() };
-        keys(&cluster, member).await.put(request).await.unwrap().into_inner().revision
-    };
-    let over_http = async |member| body(&put(&cluster, member, "k").await)["revision"].as_i64().unwrap();
-    let members = [leader, one, other];
-    let retry_everywhere = async || {
-        let reuse = |member| put(&cluster, member, "another");
-        let (grpc, http, reused) = tokio::join!(
-            join_all(members.map(over_grpc)),
-            join_all(members.map(over_http)),
-            join_all(members.map(reuse))
-        );
-        assert_eq!((grpc, http), (vec![3; 3], vec![3; 3]));
-        for answer in reused {
-            assert_error(&answer, StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused");
-        }
-    };
-    let release = async {
-        until_replicating(&cluster, other).await;
-        hold(false);
-    };
-    tokio::join!(retry_everywhere(), release);
-    // And again, now that it is applied.
-    retry_everywhere().await;
+        let over_grpc = async |member| {
+            let request =
+                PutRequest { key: "k".into(), value: Bytes::from_static(&VALUE), request_id: ID.1.into() };
+            keys(&cluster, member).await.put(request).await.unwrap().into_inner().revision
+        };
+        let over_http = async |member| body(&put(&cluster, member, "k").await)["revision"].as_i64().unwrap();
+        let members = [leader, one, other];
+        let retry_everywhere = async || {
+            let reuse = |member| put(&cluster, member, "another");
+            let (grpc, http, reused) = tokio::join!(
+                join_all(members.map(over_grpc)),
+                join_all(members.map(over_http)),
+                join_all(members.map(reuse))
+            );
+            assert_eq!((grpc, http), (vec![3; 3], vec![3; 3]));
+            for answer in reused {
+                assert_error(&answer, StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused");
+            }
+        };
+        let release = async {
+            until_replicating(&cluster, other).await;
+            hold(false);
+        };
+        tokio::join!(retry_everywhere(), release);
+        // And again, now that it is applied.
+        retry_everywhere().await;
 
-    cluster.wait_for_equal_state().await;
-    assert_eq!(last_log_index(&cluster, leader).await, before + 1);
-    let copies = |from, to| cluster.link(from, to).carried_bytes() / VALUE.len() as u64;
-    assert_eq!([copies(one, leader), copies(other, leader)], [1, 0], "forwarded");
-    assert_eq!([copies(leader, one), copies(leader, other)], [1, 1], "replicated");
+        cluster.wait_for_equal_state().await;
+        assert_eq!(last_log_index(&cluster, leader).await, before + 1);
+        let copies = |from, to| route(from, to).carried_bytes() / VALUE.len();
+        assert_eq!([copies(one, leader), copies(other, leader)], [1, 0], "forwarded");
+        assert_eq!([copies(leader, one), copies(leader, other)], [1, 1], "replicated");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_answers_a_retry_from_the_entry_that_it_inherited() {
-    let mut cluster = Cluster::start_with_links(4, &["--election-ms=2000"]).await;
-    cluster.write(Method::PUT, "/kv/first", "1").await;
-    let leader = cluster.leader().await;
-    cluster.wait_for_equal_state().await;
-    let [heir, rest @ ..] = [1, 2, 3].map(|step| (leader + step) % 4);
-    let before = last_log_index(&cluster, heir).await;
-    // Only the heir gets the entry. Two of four cannot commit it, and nobody else can win the next election.
-    for other in rest {
-        cluster.link(leader, other).hold_large_requests.send_replace(true);
-        cluster.link(heir, other).hold_large_requests.send_replace(true);
-    }
-    put_and_hang_up(&cluster, leader, "k").await;
-    until("the heir has the entry", async || (last_log_index(&cluster, heir).await > before).then_some(()))
-        .await;
-    cluster.kill(leader);
-    assert_eq!(cluster.leader().await, heir);
-
-    let release = async {
-        until_replicating(&cluster, heir).await;
+#[test]
+fn a_new_leader_answers_a_retry_from_the_entry_that_it_inherited() {
+    simulate(async {
+        let mut cluster = Cluster::start(4, &["--election-ms=2000"]).await;
+        cluster.write(Method::PUT, "/kv/first", "1").await;
+        let leader = cluster.leader().await;
+        cluster.wait_for_equal_state().await;
+        let [heir, rest @ ..] = [1, 2, 3].map(|step| (leader + step) % 4);
+        let before = last_log_index(&cluster, heir).await;
+        // Only the heir gets the entry. Two of four cannot commit it, and nobody else can win the next election.
         for other in rest {
-            cluster.link(heir, other).hold_large_requests.send_replace(false);
+            route(leader, other).hold_large_requests.send_replace(true);
+            route(heir, other).hold_large_requests.send_replace(true);
         }
-    };
-    let (answer, ()) = tokio::join!(put(&cluster, heir, "k"), release);
-    assert_eq!((answer.status, &body(&answer)["revision"]), (StatusCode::OK, &3.into()));
-    let proposed =
-        until("metrics", async || cluster.metric(heir, r#"kv_proposals_total{outcome="committed"}"#).await);
-    assert!(proposed.await < 1.0, "the heir appended the write again");
+        put_and_hang_up(&cluster, leader, "k").await;
+        until("the heir has the entry", async || last_log_index(&cluster, heir).await > before).await;
+        cluster.kill(leader);
+        assert_eq!(cluster.leader().await, heir);
+
+        let release = async {
+            until_replicating(&cluster, heir).await;
+            for other in rest {
+                route(heir, other).hold_large_requests.send_replace(false);
+            }
+        };
+        let (answer, ()) = tokio::join!(put(&cluster, heir, "k"), release);
+        assert_eq!((answer.status, &body(&answer)["revision"]), (StatusCode::OK, &3.into()));
+        let proposed = until("metrics", async || {
+            cluster.metric(heir, r#"kv_proposals_total{outcome="committed"}"#).await
+        });
+        assert!(proposed.await < 1.0, "the heir appended the write again");
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_is_applied_if_the_pending_write_was_lost_with_its_leader() {
-    let cluster = Cluster::start_with_links(3, &["--election-ms=1500"]).await;
-    cluster.write(Method::PUT, "/kv/first", "1").await;
-    let leader = cluster.leader().await;
-    let follower = others(leader)[0];
-    for other in others(leader) {
-        cluster.link(leader, other).hold_large_requests.send_replace(true);
-    }
-    put_and_hang_up(&cluster, follower, "k").await;
-    until_replicating(&cluster, leader).await;
-    cluster.part(leader, true);
-    for other in others(leader) {
-        cluster.link(leader, other).hold_large_requests.send_replace(false);
-    }
-    cluster.wait_for_leader(&others(leader)).await;
-    // The old leader cannot tell the outcome.
-    assert_ne!(put(&cluster, leader, "k").await.status, StatusCode::OK);
+#[test]
+fn a_retry_is_applied_if_the_pending_write_was_lost_with_its_leader() {
+    simulate(async {
+        let cluster = Cluster::start(3, &["--election-ms=1500"]).await;
+        cluster.write(Method::PUT, "/kv/first", "1").await;
+        let leader = cluster.leader().await;
+        let follower = others(leader)[0];
+        for other in others(leader) {
+            route(leader, other).hold_large_requests.send_replace(true);
+        }
+        put_and_hang_up(&cluster, follower, "k").await;
+        until_replicating(&cluster, leader).await;
+        cluster.cut_off(leader);
+        for other in others(leader) {
+            route(leader, other).hold_large_requests.send_replace(false);
+        }
+        cluster.wait_for_leader(&others(leader)).await;
+        // The old leader cannot tell the outcome.
+        assert_ne!(put(&cluster, leader, "k").await.status, StatusCode::OK);
 
-    let applied_at = async |member| {
-        let retry =
-            async || Some(put(&cluster, member, "k").await).filter(|answer| answer.status.is_success());
-        body(&until("the retry succeeds", retry).await)
-    };
-    let answer = applied_at(follower).await;
-    assert_eq!(answer["version"], 1);
-    cluster.part(leader, false);
-    assert_eq!(applied_at(leader).await, answer);
+        let applied_at = async |member| {
+            let retry =
+                async || Some(put(&cluster, member, "k").await).filter(|answer| answer.status.is_success());
+            body(&until("the retry succeeds", retry).await)
+        };
+        let answer = applied_at(follower).await;
+        assert_eq!(answer["version"], 1);
+        heal_network();
+        assert_eq!(applied_at(leader).await, answer);
+    });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

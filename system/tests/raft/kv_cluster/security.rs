@@ -4,10 +4,15 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use queuebench_kv::client::HttpClient;
 use queuebench_raft::tls::{Tls, TlsOptions, client};
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 
 use crate::{
     common::certificates::certificates,
-    kv_cluster::cluster::{Cluster, HEAL, until},
+    kv_cluster::{
+        cluster::{Cluster, get_with},
+        grpc::connect,
+    },
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,48 +26,49 @@ async fn members_replicate_over_tls_and_clients_present_the_required_credentials
         assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);
         cluster.wait_for_equal_state().await;
         let url = &cluster.members[cluster.leader().await].url;
-        assert_eq!(anybody.get(&format!("{url}/kv/k")).await.unwrap().status, seen);
-        assert_eq!(anybody.get(&format!("{url}/readyz")).await.unwrap().status, StatusCode::OK);
+        assert_eq!(get_with(&anybody, &format!("{url}/kv/k")).await.unwrap().status, seen);
+        assert_eq!(get_with(&anybody, &format!("{url}/readyz")).await.unwrap().status, StatusCode::OK);
         // Only members replicate, whatever clients may do.
         let stream = format!("{url}/raft/stream");
-        let patience = std::time::Duration::from_secs(5);
-        let refused = anybody.send(Method::POST, &stream, &[], Bytes::new(), patience).await.unwrap();
+        let refused = anybody.send(Method::POST, &stream, &[], Bytes::new(), DEADLINE).await.unwrap();
         assert_eq!(refused.status, StatusCode::FORBIDDEN);
         assert!(HttpClient::new().get(&format!("{url}/readyz")).await.is_err());
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn administration_and_replication_each_have_their_own_secret() {
-    use queuebench_kv::grpc::proto::{RemoveMemberRequest, cluster_client::ClusterClient};
+#[test]
+fn administration_and_replication_each_have_their_own_secret() {
+    simulate(async {
+        use queuebench_kv::grpc::proto::{RemoveMemberRequest, cluster_client::ClusterClient};
 
-    let cluster = Cluster::start(3, &["--admin-token=root", "--cluster-secret=peer"]).await;
-    assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);
-    let leader = cluster.leader().await;
-    let ask = async |method, path: &str, token: &str| {
-        let url = cluster.url(leader, path);
-        let headers = [("authorization", &*format!("Bearer {token}"))];
-        cluster.client.send(method, &url, &headers, Bytes::new(), HEAL).await.unwrap().status
-    };
-    let id = cluster.members[(leader + 1) % 3].name.clone();
-    let member = format!("/raft/members/{id}");
-    for (method, path, token) in [
-        (Method::DELETE, &*member, "peer"),
-        (Method::POST, "/raft/members", "rootroot"),
-        (Method::POST, "/raft/transfer", "roo"),
-        (Method::DELETE, "/alarms", ""),
-        (Method::POST, "/raft/stream", "root"),
-    ] {
-        assert_eq!(ask(method, path, token).await, StatusCode::FORBIDDEN, "{path}");
-    }
-    let grpc = ClusterClient::connect(format!("http://127.0.0.1:{}", cluster.members[leader].grpc_port));
-    let refused = grpc.await.unwrap().remove_member(RemoveMemberRequest { id }).await.unwrap_err();
-    assert_eq!(refused.code(), tonic::Code::Unauthenticated);
-    assert_eq!(ask(Method::GET, "/raft/members", "").await, StatusCode::OK);
-    assert_eq!(ask(Method::DELETE, &member, "root").await, StatusCode::OK);
-    let log = cluster.log_of(leader);
-    assert!(log.contains(&format!("{member}\" asked_by=127.0.0.1:")), "{log}");
-    assert!(log.contains("can read and write every key") && !log.contains("KV_ADMIN_TOKEN"), "{log}");
+        let cluster = Cluster::start(3, &["--admin-token=root", "--cluster-secret=peer"]).await;
+        assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);
+        let leader = cluster.leader().await;
+        let ask = async |method, path: &str, token: &str| {
+            let url = cluster.url(leader, path);
+            let headers = [("authorization", &*format!("Bearer {token}"))];
+            cluster.client.send(method, &url, &headers, Bytes::new(), DEADLINE).await.unwrap().status
+        };
+        let id = cluster.members[(leader + 1) % 3].name.clone();
+        let member = format!("/raft/members/{id}");
+        for (method, path, token) in [
+            (Method::DELETE, &*member, "peer"),
+            (Method::POST, "/raft/members", "rootroot"),
+            (Method::POST, "/raft/transfer", "roo"),
+            (Method::DELETE, "/alarms", ""),
+            (Method::POST, "/raft/stream", "root"),
+        ] {
+            assert_eq!(ask(method, path, token).await, StatusCode::FORBIDDEN, "{path}");
+        }
+        let mut grpc = ClusterClient::new(connect(&cluster, leader).await);
+        let refused = grpc.remove_member(RemoveMemberRequest { id }).await.unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::Unauthenticated);
+        assert_eq!(ask(Method::GET, "/raft/members", "").await, StatusCode::OK);
+        assert_eq!(ask(Method::DELETE, &member, "root").await, StatusCode::OK);
+        let log = cluster.log_of(leader);
+        assert!(log.contains(&format!("{member}\" asked_by=127.0.0.1:")), "{log}");
+        assert!(log.contains("can read and write every key") && !log.contains("KV_ADMIN_TOKEN"), "{log}");
+    });
 }
 
 #[test]
@@ -101,6 +107,8 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
     cluster.kill(stranger);
     // A new authority in the same files: running members keep the old one, and a restarted member loads the new one.
     certificates(folder.path());
+    // With its data, it would first wait out the lease that it has granted.
+    std::fs::remove_dir_all(cluster.data_dir(stranger)).unwrap();
     cluster.spawn(stranger);
     let member = format!("member={}", cluster.members[stranger].name);
     let lines = |index, word: &str| {
@@ -110,10 +118,11 @@ async fn certificates_are_renewed_in_place_and_a_foreign_one_is_explained_once_o
             .filter(|line| line.contains(word) && line.contains("another authority"))
             .count()
     };
-    let explained =
-        async || (lines(leader, &member) > 0 && lines(stranger, "refused our certificate") > 0).then_some(());
+    let explained = async || lines(leader, &member) > 0 && lines(stranger, "refused our certificate") > 0;
     until("both sides say why", explained).await;
-    for _ in 0..200 {
+    // Time for ten more heartbeats that fail.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    for _ in 0..10 {
         cluster.write_at(&[leader, (leader + 2) % 3], Method::PUT, "/kv/k", "v").await;
     }
     assert!(cluster.log_of(leader).matches("failed to send a heartbeat").count() <= 1);

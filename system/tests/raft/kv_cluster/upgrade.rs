@@ -61,8 +61,7 @@ async fn assert_keys(cluster: &Cluster, count: usize) {
 async fn long_check_leadership_moves_between_a_member_of_0_1_9_and_a_new_one() {
     const TRANSFERS: usize = 4;
     let released = released_program();
-    let mut cluster =
-        Cluster::prepare(2, &[&format!("--election-ms={}", ELECTION_TIMEOUT.as_millis())]).await;
+    let mut cluster = Cluster::prepare(2, &[&format!("--election-ms={}", ELECTION_TIMEOUT.as_millis())]);
     cluster.members[0].other_release = Some(released.clone());
     cluster.spawn_all();
 
