@@ -1,4 +1,6 @@
-//! Real nodes on real sockets and disks: forming a cluster, losing members, getting them back.
+//! Whole nodes: forming a cluster, losing members, getting them back.
+//!
+//! Most tests run within `simulate`. The others need real processes or sockets, and do not depend on their speed.
 
 mod api;
 mod clocks;

@@ -4,6 +4,8 @@
 
 use std::path::Path;
 
+use queuebench_simulation::simulate;
+use queuebench_waiting::until;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
@@ -11,9 +13,9 @@ use crate::{
     cluster_nodes::{
         processes::{Process, agree},
         storm::form,
-        support::{PATIENCE, ask_at, eventually, status_of},
+        support::{ask_at, status_of},
     },
-    common::{seeds, wait_for},
+    common::seeds,
 };
 
 struct Nodes<'a> {
@@ -59,8 +61,8 @@ impl<'a> Nodes<'a> {
     async fn check(&mut self, step: usize) {
         for node in self.all.iter().filter(|node| node.runs()) {
             let key = format!("{step}-{}", node.id());
-            eventually("it listens", async || node.get("/health").await.is_some()).await;
-            let is_ready = wait_for("readiness agrees with a write", PATIENCE, async || {
+            until("it listens", async || node.get("/health").await.is_some()).await;
+            let is_ready = until("readiness agrees with a write", async || {
                 let is_ready = node.get("/ready").await.is_some();
                 (is_ready == node.put(&key, "v").await).then_some(is_ready)
             });
@@ -79,12 +81,12 @@ impl<'a> Nodes<'a> {
         }
         agree(&self.all).await;
         for node in &self.all {
-            eventually("readiness", async || node.get("/ready").await.is_some()).await;
+            until("readiness", async || node.get("/ready").await.is_some()).await;
             let has_two_peers =
                 async || node.json("/consensus/stats").await.is_some_and(|stats| stats["num_peers"] == 2);
-            eventually("two peers", has_two_peers).await;
+            until("two peers", has_two_peers).await;
             for key in &self.acknowledged {
-                eventually(key, async || node.get(&format!("/custom-data/{key}")).await.is_some()).await;
+                until(key, async || node.get(&format!("/custom-data/{key}")).await.is_some()).await;
             }
         }
     }
@@ -115,38 +117,39 @@ async fn operate(seed: u64, steps: usize) {
     nodes.heal().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs more than ten seconds"]
-async fn a_first_node_that_lost_its_disk_founds_no_second_cluster() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = Nodes::form(directory.path()).await;
-    nodes.check(0).await;
-    nodes.lose_disk(0, true).await;
-    nodes.lose_disk(0, false).await;
+#[test]
+fn a_first_node_that_lost_its_disk_founds_no_second_cluster() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let mut nodes = Nodes::form(directory.path()).await;
+        nodes.check(0).await;
+        nodes.lose_disk(0, true).await;
+        nodes.lose_disk(0, false).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_first_node_says_that_it_waits_for_more() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut first = Process::new(1);
-    first.start(directory.path(), &[]);
-    let reason = "the replication factor needs 3 members, and the cluster has 1 so far";
-    eventually("the reason", async || first.not_ready().await.is_some_and(|body| body.contains(reason)))
-        .await;
-    let (_, body) = ask_at(&first.http, "GET", "/partitions/key?key=k", "", "").await.unwrap();
-    assert_eq!(body, format!("no partitions available: {reason}\n"));
+#[test]
+fn a_first_node_says_that_it_waits_for_more() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let mut first = Process::new(1);
+        first.start(directory.path(), &[]);
+        let reason = "the replication factor needs 3 members, and the cluster has 1 so far";
+        until("the reason", async || first.not_ready().await.is_some_and(|body| body.contains(reason))).await;
+        let (_, body) = ask_at(&first.http, "GET", "/partitions/key?key=k", "", "").await.unwrap();
+        assert_eq!(body, format!("no partitions available: {reason}\n"));
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs more than ten seconds"]
-async fn the_cluster_outlasts_its_operator() {
-    operate(1, 8).await;
+#[test]
+fn the_cluster_outlasts_its_operator() {
+    simulate(operate(1, 8));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 #[ignore = "needs minutes"]
-async fn long_check_the_cluster_outlasts_its_operator() {
+fn long_check_the_cluster_outlasts_its_operator() {
     for seed in seeds(3) {
-        operate(seed, 20).await;
+        simulate(operate(seed, 20));
     }
 }

@@ -1,20 +1,29 @@
-//! Real `clusternode` processes: started, killed, paused, asked over HTTP.
+//! `clusternode` processes: started, killed, paused, asked over HTTP. They are simulated within `simulate`.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::Write as _,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Stdio},
+    time::Duration,
 };
 
+use clap::{CommandFactory as _, Parser as _};
+use queuebench_cluster::program;
+use queuebench_simulation::is_running as is_simulated;
+use queuebench_waiting::{DEADLINE, until};
 use serde_json::Value;
+use tokio::time::Instant;
 
-use crate::cluster_nodes::support::{HEALTH, PATIENCE, ask_at, eventually, status_of};
-use crate::common::{ChildProcess, free_port, show_log_if_panicking, wait_for};
+use crate::cluster_nodes::support::{HEALTH, ask_at, status_of};
+use crate::common::{ChildProcess, free_port, show_log_if_panicking};
+use crate::process::{LONG_ELECTION_TIMEOUT, NodeProcess};
 
+/// How long a client waits for a node that may be paused.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Every event, to be compared with the other nodes'.
+const LOG_FILTER: &str = "info,openraft=error,queuebench_cluster::program=debug";
 /// The first line of each start in a node's log.
 pub(crate) const STARTED: &str = "--- a start";
 
@@ -23,7 +32,8 @@ pub(crate) struct Process {
     pub(crate) number: usize,
     pub(crate) http: String,
     pub(crate) raft: String,
-    child: Option<ChildProcess>,
+    child: Option<NodeProcess>,
+    answer_timeout: Duration,
     /// Known from its first start on.
     log: Option<PathBuf>,
 }
@@ -42,7 +52,14 @@ pub(crate) fn free_address() -> String {
 
 impl Process {
     pub(crate) fn new(number: usize) -> Self {
-        Self { number, http: free_address(), raft: free_address(), child: None, log: None }
+        Self {
+            number,
+            http: free_address(),
+            raft: free_address(),
+            child: None,
+            answer_timeout: DEADLINE,
+            log: None,
+        }
     }
 
     pub(crate) fn id(&self) -> String {
@@ -55,8 +72,8 @@ impl Process {
 
     /// The same with further variables.
     pub(crate) fn start_with(&mut self, directory: &Path, known: &[String], more: &[(&str, &str)]) {
+        self.answer_timeout = ANSWER_TIMEOUT;
         let millis = |time: Duration| time.as_millis().to_string();
-
         let variables = [
             ("NODE_ID", self.id()),
             ("HTTP_ADDR", self.http.clone()),
@@ -68,8 +85,7 @@ impl Process {
             ("HEALTH_INTERVAL_MS", millis(HEALTH.interval)),
             ("HEALTH_TIMEOUT_MS", millis(HEALTH.timeout)),
             ("HEALTH_FAILURES", HEALTH.failure_threshold.to_string()),
-            // Every event, to be compared with the other nodes'.
-            ("LOG", "info,openraft=warn,queuebench_cluster::program=debug".to_owned()),
+            ("LOG", LOG_FILTER.to_owned()),
         ];
         let variables = variables.iter().map(|(name, value)| (*name, value.as_str()));
         self.spawn(directory, &variables.chain(more.iter().copied()).collect::<Vec<_>>());
@@ -80,9 +96,41 @@ impl Process {
         let log = self.log.insert(directory.join(format!("{}.log", self.id())));
         let mut log = File::options().create(true).append(true).open(log).unwrap();
         writeln!(log, "{STARTED}").unwrap();
+        if is_simulated() {
+            let args = args_from_variables(variables);
+            let serve = |stop| program::serve(args, stop, Box::pin(std::future::pending()));
+            let process = queuebench_simulation::Process::start(self.number, log, LOG_FILTER, serve);
+            self.child = Some(NodeProcess::Simulated(process));
+            return;
+        }
         let mut command = Command::new(env!("CARGO_BIN_EXE_clusternode"));
         command.env_clear().envs(variables.iter().copied()).stdin(Stdio::null()).stdout(Stdio::null());
-        self.child = Some(ChildProcess::spawn(command.stderr(log)));
+        self.child = Some(NodeProcess::Real(ChildProcess::spawn(command.stderr(log))));
+    }
+
+    /// Starts a real process that a busy machine neither deposes nor removes, and waits until it listens. It chooses its own
+    /// ports, or a founder would first wait four election timeouts for an invitation.
+    pub(crate) async fn start_patient(number: usize, directory: &Path, more: &[(&str, &str)]) -> Self {
+        let mut node = Self::new(number);
+        let id = node.id();
+        let data = directory.join(&id);
+        let election_ms = LONG_ELECTION_TIMEOUT.as_millis().to_string();
+        let variables = [
+            ("NODE_ID", id.as_str()),
+            ("HTTP_ADDR", "127.0.0.1:0"),
+            ("RAFT_ADDR", "127.0.0.1:0"),
+            ("DATA_DIR", data.to_str().unwrap()),
+            ("ELECTION_MS", &election_ms),
+            ("HEALTH_CHECK", "false"),
+        ];
+        node.spawn(directory, &[&variables, more].concat());
+        let address = async || {
+            let log = std::fs::read_to_string(node.log.as_ref()?).ok()?;
+            let (_, url) = log.split_once(" listening on ")?;
+            Some(url.split_once("://")?.1.split_once(' ')?.0.to_owned())
+        };
+        node.http = until("it tells its address", address).await;
+        node
     }
 
     pub(crate) fn runs(&self) -> bool {
@@ -93,27 +141,24 @@ impl Process {
         self.child = None;
     }
 
-    /// Sends SIGTERM and waits for the exit.
-    pub(crate) async fn end(&mut self) -> ExitStatus {
-        self.signal("-TERM");
-        self.child.take().unwrap().ended(PATIENCE).await
-    }
-
-    fn signal(&self, name: &str) {
-        self.child.as_ref().expect("a running process").signal(name);
+    /// Sends SIGTERM, waits for the exit, and returns whether that was a success.
+    pub(crate) async fn end(&mut self) -> bool {
+        let child = self.child.take().expect("a running process");
+        child.terminate();
+        child.ended().await
     }
 
     pub(crate) fn pause(&self) {
-        self.signal("-STOP");
+        self.child.as_ref().expect("a running process").pause();
     }
 
     pub(crate) fn resume(&self) {
-        self.signal("-CONT");
+        self.child.as_ref().expect("a running process").resume();
     }
 
     /// What a route answers, if it answers with 200.
     pub(crate) async fn get(&self, path: &str) -> Option<String> {
-        let asked = tokio::time::timeout(ANSWER_TIMEOUT, ask_at(&self.http, "GET", path, "", ""));
+        let asked = tokio::time::timeout(self.answer_timeout, ask_at(&self.http, "GET", path, "", ""));
         let (head, body) = asked.await.ok()?.ok()?;
         head.contains(" 200 ").then_some(body)
     }
@@ -130,14 +175,13 @@ impl Process {
 
     pub(crate) async fn until_ready_alone(&self) {
         let alone = async || self.json("/nodes").await.is_some_and(|nodes| nodes["total"] == 1);
-        eventually("a ready cluster of one", async || self.get("/ready").await.is_some() && alone().await)
-            .await;
+        until("a ready cluster of one", async || self.get("/ready").await.is_some() && alone().await).await;
     }
 
     /// Whether a value was acknowledged.
     pub(crate) async fn put(&self, key: &str, value: &str) -> bool {
         let path = format!("/custom-data/{key}");
-        let put = tokio::time::timeout(ANSWER_TIMEOUT, ask_at(&self.http, "PUT", &path, "", value));
+        let put = tokio::time::timeout(self.answer_timeout, ask_at(&self.http, "PUT", &path, "", value));
         matches!(put.await, Ok(Ok((head, _))) if head.contains(" 200 "))
     }
 
@@ -156,9 +200,23 @@ impl Process {
     }
 }
 
+/// A simulated process has no environment of its own, so each variable becomes its flag.
+fn args_from_variables(variables: &[(&str, &str)]) -> program::Args {
+    let command = program::Args::command();
+    let mut flags = BTreeMap::new();
+    for (name, value) in variables {
+        let flag =
+            command.get_arguments().find(|flag| flag.get_env().is_some_and(|variable| variable == *name));
+        // A later value replaces an earlier one, as in an environment.
+        flags.insert(flag.unwrap().get_long().unwrap(), value);
+    }
+    let flags = flags.iter().map(|(flag, value)| format!("--{flag}={value}"));
+    program::Args::parse_from(std::iter::once("clusternode".to_owned()).chain(flags))
+}
+
 /// Waits until one of the nodes at these positions leads, and returns its position.
 pub(crate) async fn leader_among(nodes: &[Process], positions: &[usize]) -> usize {
-    wait_for("a leader", PATIENCE, async || {
+    until("a leader", async || {
         let leader = nodes[positions[0]].json("/consensus/leader").await?;
         positions.iter().copied().find(|position| leader["leader_id"] == nodes[*position].id())
     })
@@ -183,19 +241,20 @@ fn whole(ids: &BTreeSet<String>, partitions: &Value) -> bool {
 pub(crate) async fn agree(nodes: &[Process]) -> Duration {
     let began = Instant::now();
     let wanted: BTreeSet<_> = nodes.iter().filter(|node| node.runs()).map(Process::id).collect();
-    loop {
-        let mut views = Vec::new();
+    until(&format!("all agree on {wanted:?}"), async || {
+        let mut first = None;
         for node in nodes.iter().filter(|node| node.runs()) {
-            views.push(node.view().await);
+            let (ids, partitions) =
+                node.view().await.ok_or_else(|| format!("{} shows nothing", node.id()))?;
+            if ids != wanted {
+                return Err(format!("{} shows {ids:?}", node.id()));
+            }
+            if !whole(&ids, &partitions) || *first.get_or_insert_with(|| partitions.clone()) != partitions {
+                return Err(format!("{} shows another assignment, or an incomplete one", node.id()));
+            }
         }
-        let first = views[0].as_ref().filter(|(ids, partitions)| *ids == wanted && whole(ids, partitions));
-        if first.is_some() && views.iter().all(|view| view.as_ref() == first) {
-            return began.elapsed();
-        }
-        if began.elapsed() > PATIENCE * 2 {
-            let shown: Vec<_> = views.into_iter().map(|view| view.map(|(ids, _)| ids)).collect();
-            panic!("no agreement on {wanted:?}: {shown:?}");
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        Ok(())
+    })
+    .await;
+    began.elapsed()
 }

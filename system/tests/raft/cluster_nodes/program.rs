@@ -3,6 +3,8 @@
 use std::process::{Command, Stdio};
 
 use queuebench_cluster::placement::partition_of;
+use queuebench_simulation::simulate;
+use queuebench_waiting::until;
 use serde_json::{Value, json};
 
 use crate::{
@@ -10,9 +12,9 @@ use crate::{
         processes::Process,
         security::{ask_secured, connector},
         storm::form,
-        support::{PATIENCE, ask_at, eventually, until},
+        support::ask_at,
     },
-    common::{certificates::certificates, wait_for},
+    common::certificates::certificates,
 };
 
 fn run(variables: &[(&str, &str)]) -> (Option<i32>, String) {
@@ -92,7 +94,7 @@ async fn a_node_is_made_by_the_documented_variables() {
             ("HEALTH_INTERVAL_MS", "0"),
         ],
     );
-    eventually("a cluster of one", async || node.get("/ready").await.is_some()).await;
+    until("a cluster of one", async || node.get("/ready").await.is_some()).await;
     let shown = node.json("/cluster").await.unwrap();
     assert_eq!(
         shown["cluster"]["nodes"].to_string(),
@@ -103,7 +105,7 @@ async fn a_node_is_made_by_the_documented_variables() {
     let config = r#"{"cluster_name":"clusterkit-cluster","partition_count":16,"replication_factor":1}"#;
     assert_eq!(shown["cluster"]["config"].to_string(), config);
     let exported = directory.path().join("a/b/cluster-state.json");
-    until("the state is exported where it was asked for", || exported.exists()).await;
+    until("the state is exported where it was asked for", async || exported.exists()).await;
     // Every byte of a key counts, whether it is text or not.
     for (query, key) in
         [("%FF%00x", &b"\xff\0x"[..]), ("a+b%2Bc", b"a b+c"), ("", b""), ("%C3%A4", "ä".as_bytes())]
@@ -125,18 +127,21 @@ async fn a_node_is_made_by_the_documented_variables() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_all_only_join_name_the_setting_that_founds_a_cluster() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut nodes = [1, 2].map(Process::new);
-    let known: Vec<_> = nodes.iter().map(|node| node.http.clone()).collect();
-    for node in &mut nodes {
-        node.start(directory.path(), &known);
-    }
-    for node in &nodes {
-        let log = directory.path().join(format!("{}.log", node.id()));
-        until("the advice", || std::fs::read_to_string(&log).unwrap().contains("BOOTSTRAP=true")).await;
-    }
+#[test]
+fn nodes_that_all_only_join_name_the_setting_that_founds_a_cluster() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let mut nodes = [1, 2].map(Process::new);
+        let known: Vec<_> = nodes.iter().map(|node| node.http.clone()).collect();
+        for node in &mut nodes {
+            node.start(directory.path(), &known);
+        }
+        for node in &nodes {
+            let log = directory.path().join(format!("{}.log", node.id()));
+            until("the advice", async || std::fs::read_to_string(&log).unwrap().contains("BOOTSTRAP=true"))
+                .await;
+        }
+    });
 }
 
 /// Members authenticate by certificate; other clients need the secret, even to read.
@@ -144,17 +149,10 @@ async fn nodes_that_all_only_join_name_the_setting_that_founds_a_cluster() {
 async fn variables_enable_authentication_and_leave_on_stop() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
-    let start = |number: usize, known: &str| {
-        let mut node = Process::new(number);
-        let (address, raft) = (node.http.clone(), node.raft.clone());
-        let (id, data) = (node.id(), directory.path().join(node.id()));
+    let start = async |number: usize, known: &str| {
         let variables = [
-            ("NODE_ID", id.as_str()),
             ("NODE_NAME", "Alpha"),
-            ("HTTP_ADDR", &address),
-            ("RAFT_ADDR", &raft),
             ("JOIN_ADDR", known),
-            ("DATA_DIR", data.to_str().unwrap()),
             ("REPLICATION_FACTOR", "2"),
             ("SERVICES", "kv=:9080,admin=localhost:9081"),
             ("TLS_CERT", tls.certificates.to_str().unwrap()),
@@ -164,21 +162,18 @@ async fn variables_enable_authentication_and_leave_on_stop() {
             ("CLUSTER_SECRET", "s3cret"),
             ("CLUSTER_PROTECT_READS", "true"),
             ("LEAVE_ON_STOP", "true"),
-            // So that no member is removed as unresponsive.
-            ("HEALTH_CHECK", "false"),
         ];
-        node.spawn(directory.path(), &variables);
-        node
+        Process::start_patient(number, directory.path(), &variables).await
     };
-    let first = start(1, "");
-    let mut leaving = start(2, &first.http);
+    let first = start(1, "").await;
+    let mut leaving = start(2, &first.http).await;
     let (member, stranger) = (connector(&tls, true), connector(&tls, false));
     let nodes = async || -> Option<Value> {
         let (_, body) = ask_secured(&member, &first.http, "GET", "/cluster", "").await.ok()?;
         Some(serde_json::from_str::<Value>(&body).ok()?["cluster"]["nodes"].clone())
     };
     let count = async || nodes().await.and_then(|nodes| Some(nodes.as_array()?.len()));
-    eventually("two members", async || count().await == Some(2)).await;
+    until("two members", async || count().await == Some(2)).await;
     let second_shown = nodes().await.unwrap()[1].clone();
     assert_eq!((&second_shown["id"], &second_shown["name"]), (&json!("node-2"), &json!("Alpha")));
     assert_eq!(second_shown["services"], json!({ "admin": "localhost:9081", "kv": ":9080" }));
@@ -186,50 +181,55 @@ async fn variables_enable_authentication_and_leave_on_stop() {
         let (head, _) = ask_secured(&stranger, &first.http, "GET", "/cluster", headers).await.unwrap();
         assert!(head.contains(status), "{headers:?}: {head}");
     }
-    assert!(leaving.end().await.success());
-    eventually("the one that has ended is no member", async || count().await == Some(1)).await;
+    assert!(leaving.end().await);
+    until("the one that has ended is no member", async || count().await == Some(1)).await;
 }
 
 /// The node does not learn of its removal, and its applied state still lists it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
-    let directory = tempfile::tempdir().unwrap();
-    let nodes = form(directory.path(), 3).await;
-    let leader = nodes[0].json("/consensus/leader").await.unwrap()["leader_id"].clone();
-    let leads = nodes.iter().find(|node| leader == node.id()).unwrap();
-    let victim = nodes.iter().find(|node| leader != node.id()).unwrap();
-    victim.pause();
-    let body = format!(r#"{{"node_id":"{}"}}"#, victim.id());
-    let (head, answer) = ask_at(&leads.http, "POST", "/remove-node", "", &body).await.unwrap();
-    assert!(head.contains(" 200 "), "{head}{answer}");
-    victim.resume();
-    eventually("the removed node says why it is not ready", async || {
-        victim.not_ready().await.is_some_and(|why| why.contains("was removed from the cluster"))
-    })
-    .await;
-    eventually("the others are two and ready", async || {
-        leads.json("/ready").await.is_some_and(|ready| ready["nodes"] == 2)
-    })
-    .await;
+#[test]
+fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let nodes = form(directory.path(), 3).await;
+        let leader = nodes[0].json("/consensus/leader").await.unwrap()["leader_id"].clone();
+        let leads = nodes.iter().find(|node| leader == node.id()).unwrap();
+        let victim = nodes.iter().find(|node| leader != node.id()).unwrap();
+        victim.pause();
+        let body = format!(r#"{{"node_id":"{}"}}"#, victim.id());
+        let (head, answer) = ask_at(&leads.http, "POST", "/remove-node", "", &body).await.unwrap();
+        assert!(head.contains(" 200 "), "{head}{answer}");
+        victim.resume();
+        until("the removed node says why it is not ready", async || {
+            victim.not_ready().await.is_some_and(|why| why.contains("was removed from the cluster"))
+        })
+        .await;
+        until("the others are two and ready", async || {
+            leads.json("/ready").await.is_some_and(|ready| ready["nodes"] == 2)
+        })
+        .await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_without_a_quorum_reports_no_leader() {
-    let directory = tempfile::tempdir().unwrap();
-    let nodes = form(directory.path(), 3).await;
-    let leader = async || nodes[0].json("/consensus/leader").await?["leader_id"].as_str().map(str::to_owned);
-    let name = wait_for("a leader", PATIENCE, leader).await;
-    let (leads, followers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| name == node.id());
-    let healthy = async || leads[0].json("/health/detailed").await.unwrap()["healthy"].clone();
-    assert_eq!(healthy().await, true);
-    followers.iter().for_each(|node| node.pause());
-    eventually("the leader without followers names none", async || {
-        let (head, body) = ask_at(&leads[0].http, "GET", "/consensus/leader", "", "").await.unwrap();
-        head.contains(" 404 ") && body.trim_end() == "no leader elected"
-    })
-    .await;
-    assert_eq!(healthy().await, false);
-    assert_eq!(leads[0].json("/consensus/stats").await.unwrap()["leader"], "");
-    followers.iter().for_each(|node| node.resume());
-    eventually("it is well again", async || healthy().await == true).await;
+#[test]
+fn a_leader_without_a_quorum_reports_no_leader() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let nodes = form(directory.path(), 3).await;
+        let leader =
+            async || nodes[0].json("/consensus/leader").await?["leader_id"].as_str().map(str::to_owned);
+        let name = until("a leader", leader).await;
+        let (leads, followers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| name == node.id());
+        let healthy = async || leads[0].json("/health/detailed").await.unwrap()["healthy"].clone();
+        assert_eq!(healthy().await, true);
+        followers.iter().for_each(|node| node.pause());
+        until("the leader without followers names none", async || {
+            let (head, body) = ask_at(&leads[0].http, "GET", "/consensus/leader", "", "").await.unwrap();
+            head.contains(" 404 ") && body.trim_end() == "no leader elected"
+        })
+        .await;
+        assert_eq!(healthy().await, false);
+        assert_eq!(leads[0].json("/consensus/stats").await.unwrap()["leader"], "");
+        followers.iter().for_each(|node| node.resume());
+        until("it is well again", async || healthy().await == true).await;
+    });
 }

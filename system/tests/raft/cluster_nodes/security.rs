@@ -2,13 +2,16 @@
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, path::Path};
 
-use queuebench_cluster::{ClusterKit, Options, tls::TlsOptions};
+use queuebench_cluster::{Builder, ClusterKit, Options, tls::TlsOptions};
+use queuebench_simulation::simulate;
+use queuebench_waiting::{DEADLINE, until};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::cluster_nodes::support::{alone, ask_at, ask_on, options, status_of, stop_all, until};
+use crate::cluster_nodes::support::{alone, ask_at, ask_on, options, status_of, stop_all};
 use crate::common::certificates::certificates;
+use crate::process::LONG_ELECTION_TIMEOUT;
 
 /// A client that trusts the authority, with a member's certificate or without.
 pub(crate) fn connector(tls: &TlsOptions, certified: bool) -> TlsConnector {
@@ -33,15 +36,20 @@ async fn status(tls: &TlsConnector, address: &str, method: &str, path: &str, hea
     status_of(&ask_secured(tls, address, method, path, headers).await.unwrap().0)
 }
 
+/// Do not stop them: the last one would wait two election timeouts for a successor.
 async fn two_members(tls: &TlsOptions, directory: &Path) -> (ClusterKit, ClusterKit) {
-    let with = |number: u32, known: &[&ClusterKit]| Options {
-        tls: Some(tls.clone()),
-        replication_factor: 2,
-        ..options(number, directory, known)
+    let start = async |number: u32, known: &[&ClusterKit]| {
+        let options = Options {
+            tls: Some(tls.clone()),
+            replication_factor: 2,
+            remove_silent: false,
+            ..options(number, directory, known)
+        };
+        Builder::from(options).election_timeout(LONG_ELECTION_TIMEOUT).start().await.unwrap()
     };
-    let first = ClusterKit::start(with(1, &[])).await.unwrap();
-    let second = ClusterKit::start(with(2, &[&first])).await.unwrap();
-    let assigned = || [&first, &second].iter().all(|kit| kit.topology().partition_count() > 0);
+    let first = start(1, &[]).await;
+    let second = start(2, &[&first]).await;
+    let assigned = async || [&first, &second].iter().all(|kit| kit.topology().partition_count() > 0);
     until("two members with partitions", assigned).await;
     (first, second)
 }
@@ -53,7 +61,7 @@ async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     let (first, second) = two_members(&tls, directory.path()).await;
 
     second.set_custom_data("k", "v").await.unwrap();
-    until("the value on both", || first.custom_data("k").is_ok()).await;
+    until("the value on both", async || first.custom_data("k").is_ok()).await;
     let address = first.node().http_addr();
     let (member, stranger) = (connector(&tls, true), connector(&tls, false));
     for (method, path) in [
@@ -74,8 +82,6 @@ async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     assert_eq!(status(&member, &raft, "POST", "/raft/stream", "").await, "400", "not an upgrade");
     let plain = ask_at(&address, "GET", "/health", "", "").await;
     assert!(plain.is_err() || !plain.unwrap().0.contains(" 200 "), "nothing is answered without TLS");
-    second.stop().await;
-    first.stop().await;
 }
 
 /// With TLS, members always present certificates, so no other client passes as a member.
@@ -83,7 +89,7 @@ async fn members_with_certificates_form_a_cluster_and_others_stay_out() {
 async fn with_tls_alone_only_members_join_and_replicate() {
     let directory = tempfile::tempdir().unwrap();
     let tls = TlsOptions { require_client_certificates: false, ..certificates(directory.path()) };
-    let (first, second) = two_members(&tls, directory.path()).await;
+    let (first, _second) = two_members(&tls, directory.path()).await;
 
     let (address, stranger) = (first.node().http_addr(), connector(&tls, false));
     for (method, path) in [("POST", "/join"), ("GET", "/internal/listed?id=x")] {
@@ -91,8 +97,6 @@ async fn with_tls_alone_only_members_join_and_replicate() {
     }
     assert_eq!(status(&stranger, first.raft_addr(), "POST", "/raft/stream", "").await, "401");
     assert_eq!(status(&stranger, &address, "GET", "/rebalance/plan", "").await, "200", "as before");
-    second.stop().await;
-    first.stop().await;
 }
 
 /// Other users of the machine would read stored values in the log.
@@ -111,7 +115,7 @@ async fn data_is_for_its_owner_alone() {
     let alone = alone(directory.path());
     let data = alone.data_dir.clone();
     let kit = ClusterKit::start(alone.clone()).await.unwrap();
-    until("a cluster of one", || kit.topology().partition_count() > 0).await;
+    until("a cluster of one", async || kit.topology().partition_count() > 0).await;
     kit.stop().await;
     drop(kit);
     let mut seen = Vec::new();
@@ -126,38 +130,41 @@ async fn data_is_for_its_owner_alone() {
     look(&log, &mut seen);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_replicates_without_the_secret_and_reads_can_be_closed_too() {
-    let directory = tempfile::tempdir().unwrap();
-    let with = |number: u32, secret: &str, known: &[&ClusterKit]| Options {
-        shared_secret: Some(secret.to_owned()),
-        protect_reads: true,
-        replication_factor: 1,
-        ..options(number, directory.path(), known)
-    };
-    let first = ClusterKit::start(with(1, "s3cret", &[])).await.unwrap();
-    until("a cluster of one", || first.topology().partition_count() > 0).await;
-    let address = first.node().http_addr();
-    let status = async |address: &str, method: &str, path: &str, headers: &str| {
-        status_of(&ask_at(address, method, path, headers, "").await.unwrap().0)
-    };
-    let right = "authorization: Bearer s3cret\r\n";
-    for path in ["/cluster", "/nodes", "/partitions", "/metrics", "/consensus/stats", "/partitions/key?key=a"]
-    {
-        assert_eq!(status(&address, "GET", path, "").await, "401", "{path}");
-        assert_eq!(status(&address, "GET", path, right).await, "200", "{path}");
-    }
-    for path in ["/health", "/ready"] {
-        assert_eq!(status(&address, "GET", path, "").await, "200", "{path}");
-    }
-    let raft = first.read(|state| state.members()[first.node_id()].member.raft_addr.clone());
-    assert_eq!(status(&raft, "POST", "/raft/stream", "").await, "401");
-    assert_eq!(status(&raft, "POST", "/raft/stream", right).await, "400", "not an upgrade");
-    let stranger = ClusterKit::start(with(2, "other", &[&first])).await.unwrap();
-    let member = ClusterKit::start(with(3, "s3cret", &[&first])).await.unwrap();
-    until("the one with the secret is in", || first.read(|state| state.members().len()) == 2).await;
-    assert!(first.read(|state| !state.members().contains_key(stranger.node_id())));
-    stop_all(&[stranger, member, first]).await;
+#[test]
+fn nobody_replicates_without_the_secret_and_reads_can_be_closed_too() {
+    simulate(async {
+        let directory = tempfile::tempdir().unwrap();
+        let with = |number: u32, secret: &str, known: &[&ClusterKit]| Options {
+            shared_secret: Some(secret.to_owned()),
+            protect_reads: true,
+            replication_factor: 1,
+            ..options(number, directory.path(), known)
+        };
+        let first = ClusterKit::start(with(1, "s3cret", &[])).await.unwrap();
+        until("a cluster of one", async || first.topology().partition_count() > 0).await;
+        let address = first.node().http_addr();
+        let status = async |address: &str, method: &str, path: &str, headers: &str| {
+            status_of(&ask_at(address, method, path, headers, "").await.unwrap().0)
+        };
+        let right = "authorization: Bearer s3cret\r\n";
+        for path in
+            ["/cluster", "/nodes", "/partitions", "/metrics", "/consensus/stats", "/partitions/key?key=a"]
+        {
+            assert_eq!(status(&address, "GET", path, "").await, "401", "{path}");
+            assert_eq!(status(&address, "GET", path, right).await, "200", "{path}");
+        }
+        for path in ["/health", "/ready"] {
+            assert_eq!(status(&address, "GET", path, "").await, "200", "{path}");
+        }
+        let raft = first.read(|state| state.members()[first.node_id()].member.raft_addr.clone());
+        assert_eq!(status(&raft, "POST", "/raft/stream", "").await, "401");
+        assert_eq!(status(&raft, "POST", "/raft/stream", right).await, "400", "not an upgrade");
+        let stranger = ClusterKit::start(with(2, "other", &[&first])).await.unwrap();
+        let member = ClusterKit::start(with(3, "s3cret", &[&first])).await.unwrap();
+        until("the one with the secret is in", async || first.read(|state| state.members().len()) == 2).await;
+        assert!(first.read(|state| !state.members().contains_key(stranger.node_id())));
+        stop_all(&[stranger, member, first]).await;
+    });
 }
 
 #[tokio::test]
@@ -173,8 +180,7 @@ async fn a_certificate_that_cannot_be_read_is_named() {
 async fn with_an_admin_token_a_certificate_administers_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let tls = certificates(directory.path());
-    let address = format!("127.0.0.1:{}", crate::common::free_port());
-    let kit = ClusterKit::builder("node-1", &address).raft_addr("127.0.0.1:0").replication_factor(1);
+    let kit = ClusterKit::builder("node-1", "127.0.0.1:0").raft_addr("127.0.0.1:0").replication_factor(1);
     let kit = kit
         .data_dir(directory.path().join("data"))
         .tls(tls.clone())
@@ -182,7 +188,8 @@ async fn with_an_admin_token_a_certificate_administers_nothing() {
         .start()
         .await
         .unwrap();
-    kit.wait_for_partitions(crate::cluster_nodes::support::PATIENCE).await.unwrap();
+    kit.wait_for_partitions(DEADLINE).await.unwrap();
+    let address = kit.node().http_addr();
     let member = connector(&tls, true);
     for path in ["/rebalance", "/remove-node"] {
         assert_eq!(status(&member, &address, "POST", path, "").await, "401");

@@ -1,27 +1,23 @@
-//! A storm on real processes: nodes are killed, paused and started again while values are written and
+//! A storm: nodes are killed, paused and started again while values are written and
 //! members are removed; in the end all agree, and nothing acknowledged is lost.
 //!
-//! `QUEUEBENCH_STORM_SECONDS=300` runs the long form, `QUEUEBENCH_STORM_SEED=n` the same faults again, and
+//! `QUEUEBENCH_STORM_SECONDS=300` runs the long form on real processes, `QUEUEBENCH_STORM_SEED=n` the same faults again, and
 //! `QUEUEBENCH_STORM_KEEP=1` keeps logs and data.
 
-use std::{
-    collections::BTreeMap,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use queuebench_simulation::simulate;
+use queuebench_waiting::until;
 use rand::{Rng, RngExt as _, SeedableRng, seq::IndexedRandom};
-
+use rand_pcg::Pcg64Mcg;
 use serde_json::Value;
+use tokio::time::Instant;
 
-use crate::{
-    cluster_nodes::{
-        order,
-        processes::{Process, agree, leader_among},
-        support::{HEALTH, PATIENCE, eventually},
-    },
-    common::wait_for,
+use crate::cluster_nodes::{
+    order,
+    processes::{Process, agree, leader_among},
+    support::HEALTH,
 };
 
 const NODES: usize = 5;
@@ -68,7 +64,7 @@ impl Writer {
             } else {
                 self.refused += 1;
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
@@ -76,21 +72,33 @@ impl Writer {
     async fn check(&self, nodes: &[Process], directory: &Path) {
         for node in nodes.iter().filter(|node| node.runs()) {
             let file = directory.join(node.id()).join("cluster-state.json");
-            let began = Instant::now();
-            loop {
+            until(&format!("{} exports every value", node.id()), async || {
                 let exported: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
                 let holds = |(key, value): &(&String, &String)| {
                     exported["custom_data"][key.as_str()] == BASE64_STANDARD.encode(value)
                 };
                 let missing: Vec<_> = self.acknowledged.iter().filter(|entry| !holds(entry)).collect();
-                if missing.is_empty() {
-                    break;
-                }
-                let waited = began.elapsed();
-                assert!(waited < Duration::from_secs(20), "{} lacks {missing:?} after {waited:?}", node.id());
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+                if missing.is_empty() { Ok(()) } else { Err(format!("it lacks {missing:?}")) }
+            })
+            .await;
         }
+    }
+}
+
+/// It hits at most two of five nodes, so that a majority remains.
+struct Fault {
+    victims: Vec<usize>,
+    paused: bool,
+    lasts: Duration,
+}
+
+impl Fault {
+    fn draw(random: &mut impl Rng) -> Self {
+        let positions: Vec<_> = (0..NODES).collect();
+        let count = random.random_range(1..=2);
+        let victims = positions.sample(random, count).copied().collect();
+        let paused = random.random_bool(0.4);
+        Self { victims, paused, lasts: Duration::from_millis(random.random_range(200..3_500)) }
     }
 }
 
@@ -98,15 +106,10 @@ impl Writer {
 async fn fault(
     nodes: &mut [Process],
     directory: &Path,
+    Fault { victims, paused, lasts }: Fault,
     random: &mut impl Rng,
     writer: &mut Writer,
 ) -> String {
-    let numbers: Vec<_> = (0..nodes.len()).collect();
-    // At most two of five, so that a majority remains.
-    let count = random.random_range(1..=2);
-    let victims: Vec<_> = numbers.sample(random, count).copied().collect();
-    let paused = random.random_bool(0.4);
-    let lasts = Duration::from_millis(random.random_range(200..3_500));
     for victim in &victims {
         if paused { nodes[*victim].pause() } else { nodes[*victim].kill() }
     }
@@ -150,24 +153,45 @@ async fn remove_a_survivor(nodes: &[Process], victims: &[usize], random: &mut im
     }
 }
 
+#[test]
+fn processes_that_are_killed_and_paused_agree_again_and_lose_nothing() {
+    // Two dead nodes allow no removal, and one paused node does.
+    let lasts = Duration::from_millis(500);
+    let mut faults = [
+        Fault { victims: vec![0, 3], paused: false, lasts },
+        Fault { victims: vec![1], paused: true, lasts },
+    ]
+    .into_iter();
+    simulate(storm(1, |_| faults.next()));
+}
+
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs more than ten seconds"]
-async fn processes_that_are_killed_and_paused_agree_again_and_lose_nothing() {
+#[ignore = "needs a calm machine"]
+async fn long_check_real_processes_that_are_killed_and_paused_lose_nothing() {
+    let seed = number("QUEUEBENCH_STORM_SEED").unwrap_or_else(rand::random);
+    println!("again with QUEUEBENCH_STORM_SEED={seed}");
+    let lasts = Duration::from_secs(number("QUEUEBENCH_STORM_SECONDS").unwrap_or(12));
+    let mut first_fault = None;
+    let next_fault = |random: &mut Pcg64Mcg| {
+        let began = *first_fault.get_or_insert_with(Instant::now);
+        if began.elapsed() < lasts { Some(Fault::draw(random)) } else { None }
+    };
+    storm(seed, next_fault).await;
+}
+
+#[allow(clippy::print_stdout, reason = "a failure shows its faults")]
+async fn storm(seed: u64, mut next_fault: impl FnMut(&mut Pcg64Mcg) -> Option<Fault>) {
     let mut directory = tempfile::tempdir().unwrap();
     if std::env::var_os("QUEUEBENCH_STORM_KEEP").is_some() {
         directory.disable_cleanup(true);
         println!("logs and data stay in {}", directory.path().display());
     }
-    let seconds = number("QUEUEBENCH_STORM_SECONDS").unwrap_or(12);
-    let seed = number("QUEUEBENCH_STORM_SEED").unwrap_or_else(rand::random);
-    println!("again with QUEUEBENCH_STORM_SEED={seed}");
-    let mut random = rand_pcg::Pcg64Mcg::seed_from_u64(seed);
+    let mut random = Pcg64Mcg::seed_from_u64(seed);
     let mut nodes = form(directory.path(), NODES).await;
     let mut writer = Writer::default();
-    let ends = Instant::now() + Duration::from_secs(seconds);
     let mut faults = 0;
-    while Instant::now() < ends {
-        println!("{}", fault(&mut nodes, directory.path(), &mut random, &mut writer).await);
+    while let Some(next) = next_fault(&mut random) {
+        println!("{}", fault(&mut nodes, directory.path(), next, &mut random, &mut writer).await);
         faults += 1;
     }
     writer.check(&nodes, directory.path()).await;
@@ -205,21 +229,21 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failove
         let leader = nodes[0].json("/consensus/leader").await?;
         nodes.iter().position(|node| leader["leader_id"] == node.id())
     };
-    let leader = wait_for("a leader", PATIENCE, leader).await;
+    let leader = until("a leader", leader).await;
     let followers: Vec<_> = (0..count).filter(|at| *at != leader).collect();
     let of_leader = round % 2 == 1;
     let victim = if of_leader { leader } else { followers[round / 2 % followers.len()] };
     let witness = followers[(round / 2 + 1) % followers.len()];
     // Members that have only just joined or returned may have no partitions yet, and nothing would move.
     let id = format!("{:?}", nodes[victim].id());
-    eventually("the victim has partitions", async || {
+    until("the victim has partitions", async || {
         nodes[witness].view().await.is_some_and(|(_, partitions)| partitions.to_string().contains(&id))
     })
     .await;
     let (before, hooks) = (nodes[witness].view().await.unwrap().1, delivered(&nodes[witness]).await);
     nodes[victim].kill();
     let died = Instant::now();
-    eventually("the death is noticed", async || {
+    until("the death is noticed", async || {
         for node in nodes.iter().filter(|node| node.runs()) {
             if node.view().await.is_some_and(|(ids, _)| ids.len() < count) {
                 return true;
@@ -236,16 +260,26 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failove
     let moved = before.iter().filter(|(id, partition)| after[*id] != **partition).count();
     // Hooks run after the change becomes visible.
     let new_hooks = async || Some(delivered(&nodes[witness]).await - hooks).filter(|count| *count > 0);
-    let hooks = wait_for("a hook reports the failure", PATIENCE, new_hooks).await;
+    let hooks = until("a hook reports the failure", new_hooks).await;
     let known = others(nodes, nodes[victim].number);
     nodes[victim].start(directory, &known);
     agree(nodes).await;
     Failover { of_leader, detected, agreed, moved, hooks }
 }
 
+#[test]
+fn a_killed_process_is_detected_and_all_agree_within_a_second_more() {
+    simulate(time_deaths(false));
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_process_is_detected_and_all_agree_within_a_second_more() {
-    let long = number("QUEUEBENCH_STORM_SECONDS").is_some();
+#[ignore = "needs a calm machine"]
+async fn long_check_a_cluster_heals_soon_after_a_real_process_is_killed() {
+    time_deaths(number("QUEUEBENCH_STORM_SECONDS").is_some()).await;
+}
+
+#[allow(clippy::print_stdout, reason = "the times are the result of the long form")]
+async fn time_deaths(long: bool) {
     let (sizes, rounds) = if long { (vec![3, 5, 7], 8) } else { (vec![5], 2) };
     let mut deaths = Vec::new();
     for size in sizes {
@@ -282,10 +316,8 @@ async fn a_killed_process_is_detected_and_all_agree_within_a_second_more() {
             spans[0],
             spans[last],
         );
-        // The short form may share its processors with the whole test run and only shows that agreement
-        // follows; the claim is for the long form, and there for most of the deaths: a busy machine delays any
-        // single one.
-        if long {
+        // The claim is for most deaths, so real processes need the many of the long form.
+        if long || queuebench_simulation::is_running() {
             assert!(within * 10 >= count * 9, "{within} of {count} within {allowed:?}");
         } else {
             assert!(spans[0] <= Duration::from_secs(10), "from detection to agreement it took {spans:?}");

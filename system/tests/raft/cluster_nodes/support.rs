@@ -1,20 +1,11 @@
-//! Starting nodes, asking them over HTTP, and waiting for conditions.
+//! Starting nodes within the test, and asking nodes over HTTP.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use queuebench_cluster::{Builder, ClusterKit, Hooks, Options, health::HealthSettings};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-};
-
-use crate::common::wait_for;
-
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+use queuebench_simulation::sockets;
+use queuebench_waiting::until;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 pub(crate) const HEALTH: HealthSettings = HealthSettings {
     interval: Duration::from_millis(400),
@@ -44,23 +35,14 @@ pub(crate) async fn start(number: u32, directory: &Path, known: &[&ClusterKit]) 
     ClusterKit::start(options(number, directory, known)).await.unwrap()
 }
 
-/// A node on the directory of one that was stopped, once that node has released it.
+/// A node on the directory of one that was stopped.
 pub(crate) async fn start_again(
     number: u32,
     directory: &Path,
     known: &ClusterKit,
     hooks: Arc<dyn Hooks>,
 ) -> ClusterKit {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match Builder::from(options(number, directory, &[known])).hooks(hooks.clone()).start().await {
-            Ok(kit) => return kit,
-            Err(error) => {
-                assert!(error.to_string().contains("in use") && Instant::now() < deadline, "{error}")
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Builder::from(options(number, directory, &[known])).hooks(hooks).start().await.unwrap()
 }
 
 /// Three nodes with all partitions assigned.
@@ -70,7 +52,7 @@ pub(crate) async fn three(directory: &Path) -> [ClusterKit; 3] {
     // Through a node that may not lead.
     let third = start(3, directory, &[&second]).await;
     let nodes = [first, second, third];
-    until("three members with partitions", || nodes.iter().all(|kit| agreed(kit, 3))).await;
+    until("three members with partitions", async || nodes.iter().all(|kit| agreed(kit, 3))).await;
     nodes
 }
 
@@ -94,15 +76,6 @@ pub(crate) fn agreed(kit: &ClusterKit, members: usize) -> bool {
     })
 }
 
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    eventually(what, async || holds()).await;
-}
-
-/// The same for an asynchronous condition.
-pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    wait_for(what, PATIENCE, async || holds().await.then_some(())).await;
-}
-
 /// Status line with headers, and body.
 pub(crate) async fn ask(
     kit: &ClusterKit,
@@ -122,7 +95,7 @@ pub(crate) async fn ask_at(
     headers: &str,
     body: &str,
 ) -> std::io::Result<(String, String)> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = sockets::connect(address).await?;
     ask_on(stream, address, method, path, headers, body).await
 }
 
