@@ -1,4 +1,4 @@
-//! Fixtures that several test programs share: ports, child processes, polling and data directories.
+//! Fixtures that several test programs share: ports, child processes and data directories.
 #![allow(dead_code, reason = "each test program uses its part")]
 
 #[cfg(feature = "raft")]
@@ -9,8 +9,8 @@ pub(crate) mod wall_clock;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
+use queuebench_waiting::until;
 use tokio::net::TcpListener;
 
 /// Below the ephemeral range, so that no outgoing connection takes a port before its process starts.
@@ -37,18 +37,6 @@ pub(crate) async fn listen() -> (TcpListener, String) {
     (listener, url)
 }
 
-/// Polls until there is a result, and fails the test after `limit`.
-pub(crate) async fn wait_for<T>(what: &str, limit: Duration, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = poll().await {
-            return found;
-        }
-        assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// A child process that is killed and reaped on drop.
 pub(crate) struct ChildProcess(pub(crate) Child);
 
@@ -64,8 +52,8 @@ impl ChildProcess {
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
-    pub(crate) async fn ended(&mut self, limit: Duration) -> ExitStatus {
-        wait_for("the process exits", limit, async || self.0.try_wait().unwrap()).await
+    pub(crate) async fn ended(&mut self) -> ExitStatus {
+        until("the process exits", async || self.0.try_wait().unwrap()).await
     }
 }
 
