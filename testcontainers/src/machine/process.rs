@@ -223,7 +223,7 @@ mod tests {
         };
         let log = folder.path().join("log");
         let process = Process::spawn(&invocation, &log).await.unwrap();
-        tokio::time::timeout(Duration::from_secs(60), process.exited()).await.unwrap();
+        queuebench_waiting::in_time("the child ends", process.exited()).await;
         let text = std::fs::read_to_string(log).unwrap();
         assert!(text.starts_with("first\n") && text.contains("cut the middle") && text.ends_with("last\n"));
     }

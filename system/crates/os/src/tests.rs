@@ -3,8 +3,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use queuebench_waiting::block_until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::clock::thread_cpu;
@@ -16,14 +17,6 @@ fn shell(script: &str) -> (Child, String) {
     let mut child = command.spawn().unwrap();
     let line = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     (child, line)
-}
-
-fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 macro_rules! tests_of_a_side {
@@ -46,7 +39,7 @@ macro_rules! tests_of_a_side {
 
                 assert!(!process::is_stopped(family[0]));
                 kill_process(Pid::from_child(&child), Signal::STOP).unwrap();
-                eventually("it stops", || process::is_stopped(family[0]));
+                block_until("it stops", || process::is_stopped(family[0]));
                 kill_process(Pid::from_child(&child), Signal::CONT).unwrap();
 
                 child.wait().unwrap();
@@ -69,7 +62,7 @@ macro_rules! tests_of_a_side {
                     assert!(thread_cpu() >= Duration::from_millis(90), "the list runs ahead");
                 };
                 std::thread::Builder::new().name(name.to_owned()).spawn(work).unwrap().join().unwrap();
-                eventually("it leaves the list", || listed().is_none());
+                block_until("it leaves the list", || listed().is_none());
             }
         }
     };

@@ -51,9 +51,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use tokio::{net::TcpStream, time::timeout};
+    use queuebench_waiting::in_time;
+    use tokio::net::TcpStream;
 
     use super::listen;
 
@@ -64,8 +63,7 @@ mod tests {
         // Nothing accepts, so with a smaller backlog the last connects would time out.
         let mut waiting = Vec::new();
         for _ in 0..300 {
-            let connected = timeout(Duration::from_secs(10), TcpStream::connect(address)).await;
-            waiting.push(connected.expect("there is room").unwrap());
+            waiting.push(in_time("there is room", TcpStream::connect(address)).await.unwrap());
         }
     }
 

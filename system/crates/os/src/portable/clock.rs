@@ -163,7 +163,7 @@ mod tests {
             }
             thread::sleep(Duration::from_millis(3));
             let due = now() + 3 * MILLISECOND;
-            tokio::time::timeout(Duration::from_secs(60), timer.sleep_until(due)).await.unwrap().unwrap();
+            queuebench_waiting::in_time("the sleep ends", timer.sleep_until(due)).await.unwrap();
             assert!(now() >= due);
         }
     }

@@ -171,6 +171,7 @@ mod tests {
     use std::thread;
 
     use futures_executor::block_on;
+    use queuebench_waiting::DEADLINE;
 
     use super::*;
 
@@ -192,7 +193,7 @@ mod tests {
                 })
                 .collect();
             for _ in 0..4 * 5_000 {
-                outside.recv_timeout(Duration::from_secs(20)).expect("a publisher was never woken");
+                outside.recv_timeout(DEADLINE).expect("a publisher was never woken");
                 window.leave();
             }
             for publisher in publishers {
@@ -256,7 +257,7 @@ mod tests {
         assert_eq!(window.try_enter(), Ok(true));
         assert_eq!(window.wait_idle(Instant::now() + Duration::from_millis(10)), 1);
         let other = Arc::clone(&window);
-        let waiter = thread::spawn(move || other.wait_idle(Instant::now() + Duration::from_secs(20)));
+        let waiter = thread::spawn(move || other.wait_idle(Instant::now() + DEADLINE));
         window.leave();
         assert_eq!(waiter.join().unwrap(), 0);
     }

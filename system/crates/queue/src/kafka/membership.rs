@@ -367,11 +367,12 @@ impl ConsumerContext for GroupEvents {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::block_until;
     use rdkafka::Message as _;
 
     use super::*;
     use crate::kafka::config::Assignors;
-    use crate::kafka::mock::{self, Broker, PATIENCE, TOPIC};
+    use crate::kafka::mock::{self, Broker, TOPIC};
     use crate::kafka::tracker::Revoked;
 
     #[tokio::test]
@@ -388,14 +389,13 @@ mod tests {
             .create_with_context(GroupEvents(Arc::clone(&shared)))
             .unwrap();
         consumer.subscribe(&[TOPIC]).unwrap();
-        let until = Instant::now() + PATIENCE;
         let mut handles = Vec::new();
-        while handles.len() < 10 {
-            assert!(Instant::now() < until, "received {} of 10", handles.len());
-            if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
+        block_until("all ten have arrived", || {
+            while let Some(Ok(message)) = consumer.poll(Duration::ZERO) {
                 handles.push(shared.tracker.lock().arrived(0, message.offset()).unwrap());
             }
-        }
+            handles.len() == 10
+        });
         let process = |handles: &[RecordHandle]| {
             for handle in handles {
                 shared.tracker.lock().finish(*handle).unwrap();

@@ -4,6 +4,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use queuebench_waiting::DEADLINE;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
@@ -19,9 +20,6 @@ use crate::{Completions, Outcome, Publisher, Token};
 
 /// The one topic.
 pub(super) const TOPIC: &str = "t";
-
-/// No single step takes this long unless it hangs.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One broker.
 pub(super) struct Broker(MockCluster<'static, DefaultProducerContext>);
@@ -46,7 +44,8 @@ impl Broker {
     }
 
     pub(super) fn config(&self) -> KafkaConfig {
-        KafkaConfig::new(self.0.bootstrap_servers(), TOPIC)
+        let connect_timeout_ms = DEADLINE.as_millis().try_into().unwrap();
+        KafkaConfig { connect_timeout_ms, ..KafkaConfig::new(self.0.bootstrap_servers(), TOPIC) }
     }
 
     /// Delays every response by this long.
@@ -96,7 +95,7 @@ pub(super) async fn fill(config: &KafkaConfig, messages: u64) {
         let _ = publisher.publish(Message::new(format!("{token}")), Token(token)).await.unwrap();
     }
     for _ in 0..messages {
-        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().1, Outcome::Acknowledged);
+        assert_eq!(outcomes.recv_timeout(DEADLINE).unwrap().1, Outcome::Acknowledged);
     }
 }
 
@@ -105,7 +104,7 @@ pub(super) fn committed(config: &KafkaConfig, group: &str) -> Option<i64> {
     let reader: BaseConsumer = config.observer().set("group.id", group).create().unwrap();
     let mut partition = TopicPartitionList::new();
     partition.add_partition(TOPIC, 0);
-    match reader.committed_offsets(partition, PATIENCE).unwrap().elements()[0].offset() {
+    match reader.committed_offsets(partition, DEADLINE).unwrap().elements()[0].offset() {
         Offset::Offset(offset) => Some(offset),
         _ => None,
     }

@@ -393,10 +393,11 @@ fn assignment(tracker: &Tracker, fetched: &Fetched) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::block_until;
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
     use super::*;
-    use crate::kafka::mock::{self, Broker, PATIENCE, TOPIC};
+    use crate::kafka::mock::{self, Broker, TOPIC};
     use crate::message::Message;
 
     #[test]
@@ -420,11 +421,10 @@ mod tests {
             assignors: Assignors::Cooperative,
         };
         poller.consumer.subscribe(&[TOPIC]).unwrap();
-        let until = Instant::now() + PATIENCE;
-        while !shared.assigned.load(SeqCst) {
-            assert!(Instant::now() < until, "not assigned");
+        block_until("the partitions are assigned", || {
             poller.serve_events(Duration::from_millis(10));
-        }
+            shared.assigned.load(SeqCst)
+        });
 
         // Revoke partition 1 while commits fail, as the rebalance callback would.
         poller.fetched = vec![fetched(0), fetched(1)];

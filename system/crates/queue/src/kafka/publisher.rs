@@ -312,39 +312,51 @@ impl Drop for Handle {
 mod tests {
     use std::task::Poll;
 
+    use queuebench_waiting::{DEADLINE, until};
     use rdkafka::consumer::{BaseConsumer, Consumer};
     use rdkafka::{Message as _, Offset, TopicPartitionList};
 
     use super::*;
-    use crate::kafka::mock::{self, Broker, PATIENCE};
+    use crate::kafka::mock::{self, Broker};
     use crate::kafka::spread::Spread;
     use crate::{Outcome, Publisher as _};
+
+    #[tokio::test]
+    #[ignore = "needs a calm machine"]
+    async fn timed_the_first_message_does_not_wait_for_the_producers_id() {
+        let broker = Broker::start(1);
+        let (publisher, outcomes) = mock::publisher(&KafkaConfig { linger_ms: 0, ..broker.config() });
+        let started = Instant::now();
+        let _ = publisher.publish(Message::new("x"), Token(0)).await.unwrap();
+        assert_eq!(outcomes.recv_timeout(DEADLINE).unwrap().1, Outcome::Acknowledged);
+        assert!(started.elapsed() < Duration::from_millis(300), "{:?}", started.elapsed());
+    }
 
     /// No test waits out this linger, so a message that arrives has gone at once.
     #[tokio::test]
     async fn an_adaptive_linger_holds_messages_back_only_while_the_broker_is_slow() {
         let broker = Broker::start(1);
-        let config = KafkaConfig { linger_ms: 200_000, delivery_timeout_ms: 300_000, ..broker.config() };
-        let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, false), true);
-        let publisher = KafkaPublisher::new(Arc::clone(&core), Arc::default());
-        let publish = async || assert!(publisher.publish(Message::new("x"), Token(0)).await.is_ok());
+        let config = KafkaConfig { linger_ms: 600_000, delivery_timeout_ms: 900_000, ..broker.config() };
+        let open = || {
+            let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, false), true);
+            (KafkaPublisher::new(Arc::clone(&core), Arc::default()), core, outcomes)
+        };
+        let (publisher, core, _outcomes) = open();
         // A flush is brief, and a busy machine may miss it. The message then goes with the next one.
-        let mut sent = 0;
-        while outcomes.recv_timeout(Duration::from_millis(500)).is_err() {
-            assert!(sent < 8, "none of {sent} messages went at once");
-            publish().await;
-            sent += 1;
-        }
-        assert_eq!(core.window().wait_idle(Instant::now() + PATIENCE), 0);
-        std::thread::sleep(Duration::from_millis(100));
-        outcomes.try_iter().for_each(drop);
+        until("a message goes at once", async || {
+            let _ = publisher.publish(Message::new("x"), Token(0)).await.unwrap();
+            core.window().wait_idle(Instant::now() + Duration::from_millis(100)) == 0
+        })
+        .await;
 
+        // A new publisher has no flush under way that could take the message along.
+        let (publisher, core, outcomes) = open();
         let producers = core.producers();
         let linger = producers.first().client().context().linger.as_ref().unwrap();
         for window in 1..10 {
             linger.note_report(Instant::now() + window * Duration::from_millis(20), Duration::MAX);
         }
-        publish().await;
+        let _ = publisher.publish(Message::new("x"), Token(0)).await.unwrap();
         assert!(outcomes.recv_timeout(Duration::from_millis(200)).is_err());
         core.finish(Instant::now());
     }
@@ -374,7 +386,7 @@ mod tests {
         let _ = futures_util::future::join(count(2), count(3)).await;
         assert!(polls.get() < 50, "looked {} times", polls.get());
         for _ in 0..4 {
-            let (_, outcome) = outcomes.recv_timeout(PATIENCE).unwrap();
+            let (_, outcome) = outcomes.recv_timeout(DEADLINE).unwrap();
             assert_eq!(outcome, Outcome::Acknowledged);
         }
     }
@@ -391,7 +403,7 @@ mod tests {
             let _ = publisher.publish(message(number), Token(number)).await.unwrap();
         }
         for _ in 0..MESSAGES {
-            assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().1, Outcome::Acknowledged);
+            assert_eq!(outcomes.recv_timeout(DEADLINE).unwrap().1, Outcome::Acknowledged);
         }
 
         let reader: BaseConsumer = config.observer().set("group.id", "g").create().unwrap();
@@ -403,7 +415,7 @@ mod tests {
         let mut last = [None; 12];
         let producers = core.producers();
         for _ in 0..MESSAGES {
-            let record = reader.poll(PATIENCE).unwrap().unwrap();
+            let record = reader.poll(DEADLINE).unwrap().unwrap();
             let number: u64 = record.payload_view::<str>().unwrap().unwrap().parse().unwrap();
             let partition = usize::try_from(record.partition()).unwrap();
             assert!(last[partition].replace(number) < Some(number));
@@ -423,7 +435,7 @@ mod tests {
         mock::fill(&config, 64).await;
         let reader: BaseConsumer = config.observer().create().unwrap();
         let filled = |partition: &i32| {
-            reader.fetch_watermarks(mock::TOPIC, *partition, PATIENCE).is_ok_and(|(_, end)| end > 0)
+            reader.fetch_watermarks(mock::TOPIC, *partition, DEADLINE).is_ok_and(|(_, end)| end > 0)
         };
         assert!((0..4).filter(filled).count() > 1);
     }

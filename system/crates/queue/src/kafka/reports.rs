@@ -186,12 +186,13 @@ fn outcome_of(code: Option<RDKafkaErrorCode>, persisted: Persisted) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::DEADLINE;
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
     use super::*;
     use crate::Publisher as _;
     use crate::kafka::KafkaConfig;
-    use crate::kafka::mock::{self, Broker, PATIENCE};
+    use crate::kafka::mock::{self, Broker};
     use crate::message::Message;
 
     #[tokio::test]
@@ -201,7 +202,7 @@ mod tests {
             mock::publisher(&KafkaConfig { delivery_timeout_ms: 2_000, ..broker.config() });
         let publish = async || {
             let _ = publisher.publish(Message::new("x"), Token(0)).await.unwrap();
-            outcomes.recv_timeout(PATIENCE).unwrap().1
+            outcomes.recv_timeout(DEADLINE).unwrap().1
         };
         // librdkafka treats this answer as it does a dropped broker.
         let not_leader = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;

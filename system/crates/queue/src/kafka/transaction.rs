@@ -346,10 +346,12 @@ fn lost(error: &dyn std::fmt::Display) -> EndResult {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::{DEADLINE, block_until};
+
     use super::*;
     use crate::Publisher as _;
     use crate::kafka::KafkaPublisher;
-    use crate::kafka::mock::{self, Broker, PATIENCE};
+    use crate::kafka::mock::{self, Broker};
     use crate::message::Message;
 
     /// A publisher whose first message is in the log, and a broker that delays the commit.
@@ -366,11 +368,7 @@ mod tests {
         let publisher = KafkaPublisher::new(Arc::clone(&core), Arc::default());
         let _ = publisher.publish(Message::new("0"), Token(0)).await.unwrap();
         let transaction = core.reports().transaction.as_ref().unwrap();
-        let until = Instant::now() + PATIENCE;
-        while transaction.delivered.lock().is_empty() {
-            assert!(Instant::now() < until, "not delivered");
-            std::thread::yield_now();
-        }
+        block_until("the message is delivered", || !transaction.delivered.lock().is_empty());
         broker.delay(delay);
         transaction.request_end();
         (broker, core, publisher, outcomes)
@@ -381,12 +379,12 @@ mod tests {
         // The timeout is noticed up to two steps late, and the response must not arrive before that.
         let (broker, core, publisher, outcomes) = slow_commit(1_000, Duration::from_secs(4)).await;
         let unknown = Outcome::Unknown(UnknownReason::TimedOut);
-        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap(), (Token(0), unknown));
+        assert_eq!(outcomes.recv_timeout(DEADLINE).unwrap(), (Token(0), unknown));
         broker.delay(Duration::ZERO);
         // Waits until the commit is answered.
         let _ = publisher.publish(Message::new("1"), Token(1)).await.unwrap();
         core.reports().transaction.as_ref().unwrap().request_end();
-        assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap(), (Token(1), Outcome::Acknowledged));
+        assert_eq!(outcomes.recv_timeout(DEADLINE).unwrap(), (Token(1), Outcome::Acknowledged));
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 use std::collections::VecDeque;
 
 use futures_util::{FutureExt, poll};
+use queuebench_waiting::DEADLINE;
 use tokio::time::Instant;
 
 use super::*;
@@ -291,7 +292,7 @@ async fn many_producers_and_consumers_lose_nothing() {
         });
     }
     producers.join_all().await;
-    queue.shared.close(Duration::from_secs(30)).await.unwrap();
+    queue.shared.close(DEADLINE).await.unwrap();
     let sum: u64 = consumers.join_all().await.iter().sum();
     let all = u64::from(PRODUCERS * EACH);
     assert_eq!(sum, all * (all - 1) / 2);
@@ -328,7 +329,7 @@ fn threads_block_and_lose_nothing() {
     });
     let late = queue.sender().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(queue.shared.close(Duration::from_secs(30))).unwrap();
+    runtime.block_on(queue.shared.close(DEADLINE)).unwrap();
     assert_eq!(late.send_blocking(0), Err(PublishError::Closed));
     assert_eq!(queue.shared.statistics().refused, 1);
     let sum: u64 = consumers.into_iter().map(|consumer| consumer.join().unwrap()).sum();

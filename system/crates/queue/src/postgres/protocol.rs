@@ -357,6 +357,7 @@ impl<'a> Row<'a> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::in_time;
     use tokio::io::{AsyncWriteExt as _, duplex};
 
     use super::*;
@@ -413,8 +414,8 @@ mod tests {
                 }
             };
             let ((), received) =
-                tokio::join!(send, timeout(Duration::from_secs(30), connection.long_response()));
-            assert_eq!(received.expect("no byte waits behind the mark").unwrap().iter().count(), rows);
+                tokio::join!(send, in_time("no byte waits behind the mark", connection.long_response()));
+            assert_eq!(received.unwrap().iter().count(), rows);
         }
     }
 

@@ -1,6 +1,7 @@
 use axum::body::Body;
 use futures_util::stream;
 use http::StatusCode;
+use queuebench_waiting::DEADLINE;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -10,7 +11,6 @@ use super::*;
 
 const RESERVE: usize = 64;
 const SHORT: Duration = Duration::from_millis(30);
-const LONG: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 struct Greeter;
@@ -45,7 +45,7 @@ fn settings(timeout: Duration) -> Settings {
         handshakes: None,
         http2: true,
         upgrades_keep_slot: false,
-        timeouts: Timeouts { handshake: LONG, preface: LONG, write: None, idle },
+        timeouts: Timeouts { handshake: DEADLINE, preface: DEADLINE, write: None, idle },
         http: auto::Builder::default(),
     }
 }
@@ -73,7 +73,7 @@ async fn send(stream: &mut TcpStream, request: &str) -> String {
 
 #[tokio::test]
 async fn one_connection_too_many_is_told_so_and_closed() {
-    let (address, _stop) = start(1, settings(LONG)).await;
+    let (address, _stop) = start(1, settings(DEADLINE)).await;
     let mut first = TcpStream::connect(address).await.unwrap();
     assert!(ask(&mut first).await.ends_with("welcome"));
     let mut second = TcpStream::connect(address).await.unwrap();
@@ -84,7 +84,7 @@ async fn one_connection_too_many_is_told_so_and_closed() {
 
 #[tokio::test]
 async fn silent_connections_are_evicted_for_new_ones() {
-    let (address, _stop) = start(2, settings(LONG)).await;
+    let (address, _stop) = start(2, settings(DEADLINE)).await;
     let mut first = TcpStream::connect(address).await.unwrap();
     assert!(ask(&mut first).await.ends_with("welcome"));
     let mut silent = Vec::new();
@@ -110,7 +110,7 @@ async fn silent_connections_time_out() {
 
 #[tokio::test]
 async fn stopping_ends_connections_without_a_request() {
-    let (address, stop) = start(10, settings(LONG)).await;
+    let (address, stop) = start(10, settings(DEADLINE)).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     assert!(ask(&mut stream).await.ends_with("welcome"));
     stop.cancel();
@@ -120,14 +120,17 @@ async fn stopping_ends_connections_without_a_request() {
 #[tokio::test]
 async fn a_streaming_response_outlasts_the_idle_timeout() {
     let (address, _stop) = start(10, settings(SHORT * 5)).await;
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    assert!(send(&mut stream, "GET /slow HTTP/1.1\r\nhost: a\r\n\r\n").await.ends_with("welcome"));
+    // The server shares this thread, so the request is there before the connection is accepted.
+    let mut stream = std::net::TcpStream::connect(address).unwrap();
+    std::io::Write::write_all(&mut stream, b"GET /slow HTTP/1.1\r\nhost: a\r\n\r\n").unwrap();
+    stream.set_nonblocking(true).unwrap();
+    assert!(send(&mut TcpStream::from_std(stream).unwrap(), "").await.ends_with("welcome"));
 }
 
 #[tokio::test]
 async fn an_upgraded_connection_keeps_its_slot_only_if_configured() {
     for (upgrades_keep_slot, next) in [(true, "over the limit"), (false, "welcome")] {
-        let (address, _stop) = start(1, Settings { upgrades_keep_slot, ..settings(LONG) }).await;
+        let (address, _stop) = start(1, Settings { upgrades_keep_slot, ..settings(DEADLINE) }).await;
         let mut upgraded = TcpStream::connect(address).await.unwrap();
         send(&mut upgraded, "GET /upgrade HTTP/1.1\r\nhost: a\r\nupgrade: test\r\n\r\n").await;
         assert!(ask(&mut TcpStream::connect(address).await.unwrap()).await.ends_with(next));
@@ -137,7 +140,7 @@ async fn an_upgraded_connection_keeps_its_slot_only_if_configured() {
 #[tokio::test]
 async fn http2_is_served_only_if_configured() {
     for http2 in [true, false] {
-        let (address, _stop) = start(10, Settings { http2, ..settings(LONG) }).await;
+        let (address, _stop) = start(10, Settings { http2, ..settings(DEADLINE) }).await;
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"PRI * ").await.unwrap();
         tokio::time::sleep(SHORT).await;

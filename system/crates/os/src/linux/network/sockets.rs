@@ -110,7 +110,8 @@ fn find_in(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<u32
 #[cfg(test)]
 mod tests {
     use std::net::{Ipv4Addr, TcpListener, TcpStream};
-    use std::time::{Duration, Instant};
+
+    use queuebench_waiting::block_until;
 
     use super::*;
 
@@ -129,10 +130,9 @@ mod tests {
         assert_eq!(Sockets::default().inode(local.into(), remote.into()), Some(inode));
         drop(stream);
         // A child that another test starts has the socket too, until it runs its program.
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while Sockets::default().inode(local.into(), remote.into()).is_some() {
-            assert!(Instant::now() < deadline, "the closed socket is still found");
-        }
+        block_until("the closed socket is gone", || {
+            Sockets::default().inode(local.into(), remote.into()).is_none()
+        });
     }
 
     #[test]

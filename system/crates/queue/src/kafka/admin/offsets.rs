@@ -154,6 +154,7 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::DEADLINE;
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
     use super::*;
@@ -183,9 +184,9 @@ mod tests {
         let hasty = admin(KafkaConfig { connect_timeout_ms: 1, ..broker.config() });
         let error = hasty.await_partitions().unwrap_err().to_string();
         assert!(error.contains("not every partition of `t` answered"), "{error}");
-        let patient = admin(KafkaConfig { connect_timeout_ms: 30_000, ..broker.config() });
+        let patient = admin(broker.config());
         patient.await_partitions().unwrap();
-        patient.probe.fetch_watermarks(mock::TOPIC, 0, mock::PATIENCE).unwrap();
+        patient.probe.fetch_watermarks(mock::TOPIC, 0, DEADLINE).unwrap();
     }
 
     #[test]
