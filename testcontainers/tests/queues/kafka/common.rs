@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaPublisher, KafkaSubscriber};
 use queuebench_queue::message::Message;
@@ -11,9 +11,12 @@ use queuebench_queue::{
     Acknowledge, Completions, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
+use queuebench_waiting::{DEADLINE, in_time};
 
-/// No single step takes this long unless it hangs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// The deadline, as the client's settings take it.
+pub(crate) fn deadline_ms() -> u32 {
+    DEADLINE.as_millis().try_into().unwrap()
+}
 
 /// The address of the broker that the tests share.
 fn shared_broker() -> &'static str {
@@ -24,7 +27,8 @@ fn shared_broker() -> &'static str {
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
             runtime.expect("a runtime starts").block_on(async move {
-                match start(Server::Kafka, StartOptions::from_env(Server::Kafka)).await {
+                let options = StartOptions { time_limit: DEADLINE, ..StartOptions::from_env(Server::Kafka) };
+                match start(Server::Kafka, options).await {
                     Ok(running) => {
                         sender.send(Ok(running.address().to_owned())).unwrap();
                         std::future::pending::<()>().await;
@@ -41,11 +45,7 @@ fn shared_broker() -> &'static str {
 /// A dedicated server for fault injection. It is a native process where possible, because that is the quickest to
 /// restart.
 pub(crate) async fn own_server(backend: Server) -> Running {
-    let options = StartOptions {
-        external: None,
-        time_limit: Duration::from_secs(240),
-        ..StartOptions::from_env(backend)
-    };
+    let options = StartOptions { external: None, time_limit: DEADLINE, ..StartOptions::from_env(backend) };
     match start(backend, StartOptions { via: Via::Native, ..options.clone() }).await {
         Err(error) if error.is_unavailable() => start(backend, options).await.unwrap(),
         started => started.unwrap(),
@@ -56,7 +56,11 @@ pub(crate) async fn own_server(backend: Server) -> Running {
 pub(crate) fn fresh(brokers: &str, name: &str) -> KafkaConfig {
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let number = NUMBER.fetch_add(1, SeqCst);
-    KafkaConfig::new(brokers, format!("{name}-{}-{number}", std::process::id()))
+    KafkaConfig {
+        connect_timeout_ms: deadline_ms(),
+        delivery_timeout_ms: deadline_ms(),
+        ..KafkaConfig::new(brokers, format!("{name}-{}-{number}", std::process::id()))
+    }
 }
 
 /// Settings for a new topic on the shared broker.
@@ -65,7 +69,7 @@ pub(crate) fn shared_topic(name: &str) -> KafkaConfig {
 }
 
 pub(crate) async fn close_and_remove(queue: &Kafka) {
-    queue.close(PATIENCE).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
     queue.remove().await.unwrap();
 }
 
@@ -130,7 +134,7 @@ pub(crate) async fn send(publisher: &KafkaPublisher, numbers: impl IntoIterator<
 /// Publishes `numbers` and waits until each has an outcome.
 pub(crate) async fn send_and_flush(publisher: &KafkaPublisher, numbers: impl IntoIterator<Item = usize>) {
     send(publisher, numbers).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
 }
 
 /// Publishes `numbers` and waits until each is acknowledged.
@@ -153,7 +157,7 @@ pub(crate) async fn take(subscriber: &mut KafkaSubscriber) -> usize {
 }
 
 pub(crate) async fn receive(subscriber: &mut KafkaSubscriber) -> KafkaDelivery {
-    tokio::time::timeout(PATIENCE, subscriber.recv()).await.expect("nothing came").unwrap()
+    in_time("a message", subscriber.recv()).await.unwrap()
 }
 
 /// The number of a message made by [`numbered`], after checking that it is whole.
@@ -167,21 +171,4 @@ pub(crate) fn number_of(delivery: &KafkaDelivery) -> usize {
 /// Whether no message arrives for a while. Use it only to assert absence, never to synchronise.
 pub(crate) async fn stays_silent(subscriber: &mut KafkaSubscriber) -> bool {
     tokio::time::timeout(Duration::from_millis(700), subscriber.recv()).await.is_err()
-}
-
-/// Polls until `holds` is true.
-pub(crate) async fn eventually<T: std::fmt::Debug>(
-    what: &str,
-    mut ask: impl AsyncFnMut() -> T,
-    holds: impl Fn(&T) -> bool,
-) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let answer = ask().await;
-        if holds(&answer) {
-            return;
-        }
-        assert!(Instant::now() < until, "{what}: still {answer:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }

@@ -1,16 +1,16 @@
 //! The suite that every queue backend must pass, for a composite of a real NATS and a real Kafka server, each
 //! of which goes away once.
 
-use std::time::Duration;
-
 use queuebench_queue::composite::Strategy;
 use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
 use queuebench_queue::kafka::KafkaConfig;
 use queuebench_queue::nats::NatsConfig;
 use queuebench_queue::{AnyQueue, CompositeConfig, QueueConfig, QueueError};
 use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Running, Server};
+use queuebench_waiting::DEADLINE;
 
-use super::common::{PATIENCE, fresh, own_server};
+use super::common::{fresh, own_server};
+use crate::common::ack_wait_ms;
 
 /// The largest payload that both children accept. The NATS servers started here take 64 KiB beside the payload,
 /// headers included: one with an id and a mark still fits, and a byte more with a key as well does not.
@@ -42,7 +42,7 @@ impl Factory for Pairs {
             full: Full::Never,
             max_payload_bytes: Some(LIMIT),
             deduplicates: self.deduplicates,
-            ..Capabilities::plain(Duration::from_secs(60))
+            ..Capabilities::plain(DEADLINE)
         }
     }
 
@@ -52,9 +52,7 @@ impl Factory for Pairs {
             servers: vec![format!("nats://{}", self.nats.address().trim_start_matches("nats://"))],
             subject: format!("test.{}", kafka.topic),
             stream: kafka.topic.clone(),
-            ack_wait_ms: 2_000,
-            ack_timeout_ms: 2_000,
-            ping_interval_ms: 500,
+            ack_wait_ms: ack_wait_ms(wanted),
             ..NatsConfig::default()
         };
         let children = vec![QueueConfig::Nats(Box::new(nats)), QueueConfig::Kafka(Box::new(kafka))];
@@ -65,7 +63,7 @@ impl Factory for Pairs {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs NATS and Kafka"]
-async fn a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
+async fn long_check_a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
     let nats = own_server(Server::Nats).await;
     let kafka = own_server(Server::Kafka).await;
     let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast, deduplicates: true };
@@ -81,6 +79,6 @@ async fn a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
     let restarted = Box::pin(conformance::broker_restart(&pairs, restart_kafka)).await;
     assert_eq!(restarted, Ok(Verdict::Passed));
     for server in [&pairs.nats, &pairs.kafka] {
-        server.stop(PATIENCE).await.unwrap();
+        server.stop(DEADLINE).await.unwrap();
     }
 }

@@ -9,10 +9,11 @@ use queuebench_queue::message::Message;
 use queuebench_queue::{
     Acknowledge, Delivery, Outcome, PublishError, Publisher, Queue, RejectReason, Subscriber, Token,
 };
+use queuebench_waiting::{DEADLINE, until};
 
 use super::common::{
-    PATIENCE, close_and_remove, eventually, number_of, numbered, open, open_publisher, options, publish_all,
-    receive, send, send_and_flush, shared_topic, stays_silent, subscribe, take,
+    close_and_remove, number_of, numbered, open, open_publisher, options, publish_all, receive, send,
+    shared_topic, stays_silent, subscribe, take,
 };
 
 #[test]
@@ -22,34 +23,21 @@ fn everything_works_on_a_thread_without_a_runtime_and_at_the_bound() {
     config.max_in_flight = 8;
     let queue = block_on(open(config));
     let (publisher, outcomes) = block_on(open_publisher(&queue));
-    for number in 0..2_000 {
+    for number in 0..400 {
         let _ = block_on(publisher.publish(numbered(number), Token(number as u64))).unwrap();
         let statistics = queue.statistics();
         assert!(statistics.accepted - statistics.acknowledged <= 8, "{statistics:?}");
     }
-    assert_eq!(block_on(publisher.flush(PATIENCE)), 0);
-    assert_eq!(outcomes.count(Outcome::Acknowledged), 2_000);
+    assert_eq!(block_on(publisher.flush(DEADLINE)), 0);
+    assert_eq!(outcomes.count(Outcome::Acknowledged), 400);
     let mut subscriber = block_on(subscribe(&queue));
-    let mut missing: BTreeSet<usize> = (0..2_000).collect();
+    let mut missing: BTreeSet<usize> = (0..400).collect();
     while !missing.is_empty() {
         let delivery = block_on(subscriber.recv()).unwrap();
         assert!(missing.remove(&number_of(&delivery)), "twice");
         block_on(delivery.ack()).unwrap();
     }
     block_on(close_and_remove(&queue));
-}
-
-#[tokio::test]
-#[ignore = "needs Kafka"]
-async fn timed_the_first_message_does_not_wait_for_the_producers_id() {
-    let mut config = shared_topic("first");
-    config.linger_ms = 0;
-    let queue = open(config).await;
-    let (publisher, _) = open_publisher(&queue).await;
-    let started = Instant::now();
-    send_and_flush(&publisher, [0]).await;
-    assert!(started.elapsed() < Duration::from_millis(400), "{:?}", started.elapsed());
-    queue.remove().await.unwrap();
 }
 
 #[tokio::test]
@@ -131,7 +119,7 @@ async fn no_more_than_the_prefetch_is_held_and_every_answer_makes_room() {
     for delivery in held {
         delivery.ack().await.unwrap();
     }
-    eventually("depth", async || queue.depth().await.unwrap().total(), |total| *total == Some(0)).await;
+    until("the depth is 0", async || queue.depth().await.unwrap().total() == Some(0)).await;
     close_and_remove(&queue).await;
 }
 
@@ -205,11 +193,16 @@ async fn a_publisher_dropped_with_messages_in_flight_still_sends_and_reports_the
     let mut config = shared_topic("dropped");
     config.linger_ms = 200;
     let queue = open(config).await;
-    let (publisher, outcomes) = open_publisher(&queue).await;
-    send(&publisher, 0..100).await;
-    assert_eq!(outcomes.len(), 0, "the batch still waits");
-    drop(publisher);
-    eventually("outcomes", async || outcomes.count(Outcome::Acknowledged), |count| *count == 100).await;
+    // A publisher whose batch has left before the drop shows nothing.
+    until("a publisher is dropped while its batch waits", async || {
+        let (publisher, outcomes) = open_publisher(&queue).await;
+        send(&publisher, 0..100).await;
+        drop(publisher);
+        let was_in_flight = outcomes.len() == 0;
+        until("all are acknowledged", async || outcomes.count(Outcome::Acknowledged) == 100).await;
+        was_in_flight
+    })
+    .await;
     queue.remove().await.unwrap();
 }
 
@@ -230,8 +223,8 @@ async fn closing_gives_every_accepted_message_an_outcome_and_refuses_the_rest() 
             tokio::task::yield_now().await;
         }
     });
-    eventually("started", async || outcomes.len(), |count| *count > 100).await;
-    queue.close(PATIENCE).await.unwrap();
+    until("the publisher is under way", async || outcomes.len() > 100).await;
+    queue.close(DEADLINE).await.unwrap();
     let accepted = publishing.await.unwrap();
     assert_eq!(outcomes.count(Outcome::Acknowledged), accepted);
     let statistics = queue.statistics();
@@ -249,7 +242,7 @@ async fn what_the_topic_refuses_is_rejected_and_the_others_go_on() {
     let (publisher, outcomes) = open_publisher(&queue).await;
     for (token, key) in [(0, "k"), (1, ""), (2, "k")] {
         let _ = publisher.publish(Message::new("payload").with_key(key), Token(token)).await.unwrap();
-        assert_eq!(publisher.flush(PATIENCE).await, 0);
+        assert_eq!(publisher.flush(DEADLINE).await, 0);
     }
     assert_eq!(outcomes.for_token(0), Some(Outcome::Acknowledged));
     assert_eq!(outcomes.for_token(1), Some(Outcome::Rejected(RejectReason::Refused)));

@@ -1,15 +1,16 @@
 //! Groups with members of other kinds, and the newer protocol.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_queue::Queue;
+use queuebench_waiting::{DEADLINE, block_until, until};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use tokio::task::block_in_place;
 
 use super::common::{
-    PATIENCE, close_and_remove, eventually, open, options, publish_all, shared_topic, subscribe, take,
+    close_and_remove, deadline_ms, open, options, publish_all, shared_topic, subscribe, take,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,27 +27,20 @@ async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
         .unwrap();
     older.subscribe(&[config.topic.as_str()]).unwrap();
     let assigned = || older.assignment().unwrap().count();
-    let (is_over, before) = (AtomicBool::new(false), AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        // A member that does not poll is soon removed from the group.
-        scope.spawn(|| {
-            while !is_over.load(SeqCst) {
-                drop(older.poll(Duration::from_millis(20)));
-                before.fetch_or(assigned() == 4, SeqCst);
-            }
+    // A member that does not poll is soon removed from the group.
+    let poll_until_it_has = |partitions: usize| {
+        block_until(&format!("the older member has {partitions} partitions"), || {
+            drop(older.poll(Duration::ZERO));
+            assigned() == partitions
         });
-        let joining = async {
-            eventually("has all partitions", async || before.load(SeqCst), |all| *all).await;
-            let subscriber = queue.subscriber(options(&config)).await;
-            eventually("shares them", async || assigned(), |count| *count == 2).await;
-            subscriber
-        };
-        let joined = tokio::task::block_in_place(|| {
-            tokio::runtime::Handle::current().block_on(tokio::time::timeout(PATIENCE, joining))
-        });
-        is_over.store(true, SeqCst);
-        joined.expect("it joins").unwrap();
+    };
+    block_in_place(|| poll_until_it_has(4));
+    let joining = tokio::spawn(async move {
+        let subscriber = subscribe(&queue).await;
+        (queue, subscriber)
     });
+    block_in_place(|| poll_until_it_has(2));
+    let (queue, _subscriber) = joining.await.unwrap();
     queue.remove().await.unwrap();
 }
 
@@ -54,19 +48,21 @@ async fn a_subscriber_joins_a_group_that_uses_round_robin_assignment() {
 #[ignore = "needs Kafka"]
 async fn a_subscriber_without_a_partition_tells_the_broker_that_it_leaves() {
     let mut config = shared_topic("spare-member");
-    (config.partitions, config.session_timeout_ms) = (1, 120_000);
+    config.partitions = 1;
+    // A member that is silent stays in the group until after the deadline.
+    config.session_timeout_ms = deadline_ms() + 30_000;
     let queue = open(config.clone()).await;
     let observer: BaseConsumer =
         ClientConfig::new().set("bootstrap.servers", &config.brokers).create().unwrap();
     let members = async || {
-        let groups = observer.fetch_group_list(Some(&options(&config).group), PATIENCE).unwrap();
+        let groups = observer.fetch_group_list(Some(&options(&config).group), DEADLINE).unwrap();
         groups.groups()[0].members().len()
     };
     let _owner = subscribe(&queue).await;
     let spare = subscribe(&queue).await;
     assert_eq!(members().await, 2);
     drop(spare);
-    eventually("has left", members, |count| *count == 1).await;
+    until("it has left", async || members().await == 1).await;
     close_and_remove(&queue).await;
 }
 
@@ -98,15 +94,11 @@ async fn the_broker_tells_when_a_group_of_either_protocol_has_divided_the_partit
         assert!(before.len() == 1 && before[0].members.is_empty(), "{protocol}: {before:?}");
 
         let _members = [subscribe(&queue).await, subscribe(&queue).await];
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        until(protocol, async || {
             let found = queue.assignments_at_server(&group).await;
-            if found.len() == 1 && found[0].members == [2, 2] {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{protocol}: {found:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            if found.len() == 1 && found[0].members == [2, 2] { Ok(()) } else { Err(found) }
+        })
+        .await;
         close_and_remove(&queue).await;
     }
 }

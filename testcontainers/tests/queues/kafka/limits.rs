@@ -6,14 +6,13 @@ use std::ops::Range;
 use queuebench_queue::kafka::{Kafka, KafkaPublisher};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Delivery, Outcome, PublishError, Publisher, RejectReason, Token};
+use queuebench_waiting::{DEADLINE, until};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
-use super::common::{
-    PATIENCE, close_and_remove, eventually, open, open_publisher, receive, shared_topic, subscribe,
-};
+use super::common::{close_and_remove, open, open_publisher, receive, shared_topic, subscribe};
 
 /// A topic of one partition. A batch waits until it is full or its publisher has long been silent.
 async fn topic(name: &str) -> Kafka {
@@ -36,9 +35,9 @@ async fn set_limit(queue: &Kafka, bytes: &str) {
     let payload = vec![0; bytes.parse().unwrap()];
     let is_refused = async || {
         let record = FutureRecord::<(), _>::to(&config.topic).payload(&payload);
-        probe.send(record, PATIENCE).await.is_err()
+        probe.send(record, DEADLINE).await.is_err()
     };
-    eventually("the new limit", is_refused, |is_refused| *is_refused).await;
+    until("the new limit", is_refused).await;
 }
 
 fn message(number: u64, key: u64, bytes: usize) -> Message {
@@ -77,7 +76,7 @@ async fn only_messages_over_a_lowered_limit_are_refused_and_only_until_it_is_rai
     set_limit(&queue, "100000").await;
     let make = |number| message(number, number, if number % 1_000 == 0 { 200_000 } else { 30_000 });
     send(&publisher, 0..160, make).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(outcomes.for_token(0), Some(Outcome::Rejected(RejectReason::TooLarge)));
     assert_eq!(outcomes.count(Outcome::Acknowledged), 159);
     let refused = publisher.publish(make(1_000), Token(1_000)).await;
@@ -85,8 +84,8 @@ async fn only_messages_over_a_lowered_limit_are_refused_and_only_until_it_is_rai
 
     set_limit(&queue, "500000").await;
     let publish = async || publisher.publish(make(1_000), Token(1_000)).await;
-    eventually("the raised limit", publish, Result::is_ok).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    let _ = until("the raised limit", publish).await;
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(outcomes.count(Outcome::Acknowledged), 160);
     assert_eq!(read(&queue, 160, make).await.len(), 160, "each is stored once");
     close_and_remove(&queue).await;
@@ -102,7 +101,7 @@ async fn a_lowered_limit_breaks_the_order_of_no_key() {
     // The first 34 fill a batch, which is refused. The last two fit, and may overtake them. Even ones share a key.
     let make = |number| message(number, if number % 2 == 0 { 0 } else { number }, 30_000);
     send(&publisher, 0..SENT, make).await;
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
 
     let is_acknowledged = |number: &u64| outcomes.for_token(*number) == Some(Outcome::Acknowledged);
     let acknowledged = outcomes.count(Outcome::Acknowledged);

@@ -1,59 +1,44 @@
-//! TLS and log-ins: a broker with an authority and users of its own, which also wants to see our certificate.
+//! TLS and log-ins: a listener with an authority and users of its own, which also wants to see our certificate.
 
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::Duration;
 
 use queuebench_queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 use queuebench_testcontainers::{
-    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, start,
+    Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, start,
 };
+use queuebench_waiting::{DEADLINE, in_time, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::TempDir;
 use tokio::process::Command;
-use tokio::time::timeout;
 
-use super::common::{PATIENCE, eventually, fresh, open, publish_all, subscribe, take};
+use super::common::{fresh, publish_all, subscribe, take};
 
 const USER: &str = "bench";
 const PASSWORD: &str = "r1ght";
 
-struct Secured {
-    broker: Running,
+pub(crate) struct Listener<'a> {
+    broker: &'a Running,
     address: String,
     files: TempDir,
     _port: Port,
 }
 
-impl Secured {
-    /// A broker as a run starts it, then started again with one more listener. It has to be a child process:
-    /// a container's configuration is out of reach.
-    async fn start() -> Self {
-        let native = StartOptions {
-            via: Via::Native,
-            time_limit: Duration::from_secs(240),
-            ..StartOptions::default()
-        };
-        let broker = start(Server::Kafka, native).await.unwrap();
+impl<'a> Listener<'a> {
+    /// The broker has to be a child process: a container's configuration is out of reach.
+    pub(crate) fn add_for_the_next_start(broker: &'a Running) -> Self {
         let port = Port::free().unwrap();
-        let secured = Self {
-            broker,
-            address: format!("127.0.0.1:{}", port.number()),
-            files: certificates(),
-            _port: port,
-        };
-        secured.add_listener();
-        secured.broker.kill().await.unwrap();
-        secured.broker.restart().await.unwrap();
-        secured.add_scram_user().await;
-        secured
+        let address = format!("127.0.0.1:{}", port.number());
+        let listener = Self { broker, address, files: certificates(), _port: port };
+        listener.write_configuration();
+        listener
     }
 
     fn file(&self, name: &str) -> PathBuf {
         self.files.path().join(name)
     }
 
-    fn add_listener(&self) {
+    fn write_configuration(&self) {
         let path = self.broker.facts().command.last().unwrap();
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines: Vec<String> = text
@@ -102,12 +87,14 @@ impl Secured {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let added = timeout(PATIENCE * 2, adding).await.expect("it ends").unwrap();
+        let added = in_time("the tool adds the user", adding).await.unwrap();
         assert!(added.status.success(), "{added:?}");
     }
 
     fn config(&self, mechanism: SaslMechanism, password: &str, authority: &str) -> KafkaConfig {
         let mut config = fresh(&self.address, "secured");
+        // So a refusal that waits for the timeout fails the test.
+        config.connect_timeout_ms *= 2;
         config.tls = Some(Tls {
             ca: Some(self.file(authority)),
             certificate: Some(self.file("client.pem")),
@@ -117,6 +104,73 @@ impl Secured {
         config.sasl =
             Some(Sasl { mechanism, username: USER.to_owned(), password: Secret::new(password.to_owned()) });
         config
+    }
+
+    pub(crate) async fn carries_messages_after_a_login_and_names_what_is_wrong(&self) {
+        self.add_scram_user().await;
+        for mechanism in [SaslMechanism::Plain, SaslMechanism::ScramSha512] {
+            let config = self.config(mechanism, PASSWORD, "authority.pem");
+            // A user that was just added is known a moment later.
+            let queue = until("the user can log in", async || Kafka::open(config.clone()).await).await;
+            publish_all(&queue, 0..20).await;
+            let mut subscriber = subscribe(&queue).await;
+            let mut received = Vec::new();
+            for _ in 0..20 {
+                received.push(take(&mut subscriber).await);
+            }
+            received.sort_unstable();
+            assert_eq!(received, (0..20).collect::<Vec<_>>());
+
+            let wrong = self.config(mechanism, "wr0ng", "authority.pem");
+            let error = in_time("the refusal", Kafka::open(wrong)).await.unwrap_err();
+            let error = error.to_string();
+            assert!(error.contains("login refused") && !error.contains("wr0ng"), "{error}");
+        }
+
+        let wrong = self.config(SaslMechanism::Plain, PASSWORD, "stranger.pem");
+        let error = in_time("the refusal", Kafka::open(wrong)).await.unwrap_err().to_string();
+        assert!(error.contains("no TLS with the broker") && error.contains("certificate"), "{error}");
+
+        // The readiness probe logs in with a subject's own settings.
+        let kafka_client = Some(Box::new(self.config(SaslMechanism::Plain, PASSWORD, "authority.pem")));
+        let needs = Needs { kafka_client, ..Needs::default() };
+        let external = Some(External::at(self.address.as_str()));
+        start(Server::Kafka, StartOptions { external, needs, ..StartOptions::default() }).await.unwrap();
+
+        // The credentials from a user's environment are enough for the readiness probe.
+        let credentials = Credentials {
+            user: Some(USER.to_owned()),
+            password: Some(PASSWORD.to_owned()),
+            security_protocol: Some("SASL_SSL".to_owned()),
+            sasl_mechanism: Some("SCRAM-SHA-512".to_owned()),
+            tls_ca: Some(self.file("authority.pem")),
+            tls_certificate: Some(self.file("client.pem")),
+            tls_key: Some(self.file("client.key")),
+            ..Credentials::default()
+        };
+        let external = Some(External { address: self.address.clone(), credentials });
+        let found = start(Server::Kafka, StartOptions { external, ..StartOptions::default() }).await.unwrap();
+        assert_eq!(found.provisioner(), Provisioner::External);
+        for (mechanism, wanted) in [
+            ("GSSAPI", "cannot log in with GSSAPI"),
+            ("OAUTHBEARER", "set KAFKA_TOKEN_COMMAND or"),
+            ("SCRAM-SHA-256", "and offers "),
+        ] {
+            let mut other = found.external_access().unwrap().clone();
+            other.credentials.sasl_mechanism = Some(mechanism.to_owned());
+            let refused =
+                start(Server::Kafka, StartOptions { external: Some(other), ..StartOptions::default() });
+            let error = refused.await.unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
+        }
+        let mut wrong = found.external_access().unwrap().clone();
+        wrong.credentials.password = Some("wr0ng".to_owned());
+        let refused = start(
+            Server::Kafka,
+            StartOptions { external: Some(wrong), time_limit: DEADLINE * 2, ..StartOptions::default() },
+        );
+        let error = in_time("it is told at once", refused).await.unwrap_err().to_string();
+        assert!(error.contains("refused the log-in; check the address, KAFKA_SASL_"), "{error}");
     }
 }
 
@@ -144,72 +198,4 @@ fn certificates() -> TempDir {
         write(&format!("{name}.key"), key.serialize_pem());
     }
     files
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Kafka"]
-async fn messages_go_through_tls_after_a_login_and_what_is_wrong_is_named() {
-    let secured = Secured::start().await;
-    for mechanism in [SaslMechanism::Plain, SaslMechanism::ScramSha512] {
-        let config = secured.config(mechanism, PASSWORD, "authority.pem");
-        // A user that was just added is known a moment later.
-        let refusal = async || Kafka::open(config.clone()).await.err().map(|error| error.to_string());
-        eventually("log in", refusal, Option::is_none).await;
-        let queue = open(config).await;
-        publish_all(&queue, 0..20).await;
-        let mut subscriber = subscribe(&queue).await;
-        let mut received = Vec::new();
-        for _ in 0..20 {
-            received.push(take(&mut subscriber).await);
-        }
-        received.sort_unstable();
-        assert_eq!(received, (0..20).collect::<Vec<_>>());
-
-        let wrong = secured.config(mechanism, "wr0ng", "authority.pem");
-        let error = timeout(PATIENCE, Kafka::open(wrong)).await.expect("it is bounded").unwrap_err();
-        let error = error.to_string();
-        assert!(error.contains("login refused") && !error.contains("wr0ng"), "{error}");
-    }
-
-    let wrong = secured.config(SaslMechanism::Plain, PASSWORD, "stranger.pem");
-    let error = timeout(PATIENCE, Kafka::open(wrong)).await.expect("it is bounded").unwrap_err().to_string();
-    assert!(error.contains("no TLS with the broker") && error.contains("certificate"), "{error}");
-
-    // The readiness probe logs in with a subject's own settings.
-    let kafka_client = Some(Box::new(secured.config(SaslMechanism::Plain, PASSWORD, "authority.pem")));
-    let needs = Needs { kafka_client, ..Needs::default() };
-    let external = Some(External::at(secured.address.as_str()));
-    start(Server::Kafka, StartOptions { external, needs, ..StartOptions::default() }).await.unwrap();
-
-    // The credentials from a user's environment are enough for the readiness probe.
-    let credentials = Credentials {
-        user: Some(USER.to_owned()),
-        password: Some(PASSWORD.to_owned()),
-        security_protocol: Some("SASL_SSL".to_owned()),
-        sasl_mechanism: Some("SCRAM-SHA-512".to_owned()),
-        tls_ca: Some(secured.file("authority.pem")),
-        tls_certificate: Some(secured.file("client.pem")),
-        tls_key: Some(secured.file("client.key")),
-        ..Credentials::default()
-    };
-    let external = Some(External { address: secured.address.clone(), credentials });
-    let found = start(Server::Kafka, StartOptions { external, ..StartOptions::default() }).await.unwrap();
-    assert_eq!(found.provisioner(), Provisioner::External);
-    for (mechanism, wanted) in [
-        ("GSSAPI", "cannot log in with GSSAPI"),
-        ("OAUTHBEARER", "set KAFKA_TOKEN_COMMAND or"),
-        ("SCRAM-SHA-256", "and offers "),
-    ] {
-        let mut other = found.external_access().unwrap().clone();
-        other.credentials.sasl_mechanism = Some(mechanism.to_owned());
-        let refused = start(Server::Kafka, StartOptions { external: Some(other), ..StartOptions::default() });
-        let error = refused.await.unwrap_err().to_string();
-        assert!(error.contains(wanted), "{error}");
-    }
-    let mut wrong = found.external_access().unwrap().clone();
-    wrong.credentials.password = Some("wr0ng".to_owned());
-    let refused = start(Server::Kafka, StartOptions { external: Some(wrong), ..StartOptions::default() });
-    let error = timeout(PATIENCE, refused).await.expect("it is told at once").unwrap_err().to_string();
-    assert!(error.contains("refused the log-in; check the address, KAFKA_SASL_"), "{error}");
-    secured.broker.stop(PATIENCE).await.unwrap();
 }

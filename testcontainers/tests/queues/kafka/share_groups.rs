@@ -2,10 +2,9 @@
 
 use queuebench_queue::kafka::{GroupType, Kafka, KafkaConfig};
 use queuebench_queue::{Delivery, Queue};
+use queuebench_waiting::until;
 
-use super::common::{
-    close_and_remove, eventually, number_of, options, publish_all, receive, shared_topic, subscribe,
-};
+use super::common::{close_and_remove, number_of, options, publish_all, receive, shared_topic, subscribe};
 
 /// Share groups that members join quickly.
 pub(crate) fn share_groups(config: KafkaConfig, lock_ms: u32, deliveries: u32) -> KafkaConfig {
@@ -52,8 +51,8 @@ async fn a_paused_member_does_not_use_up_the_deliveries_of_a_message() {
     let queue = Kafka::open(share_groups(config, 1_000, 3)).await.unwrap();
     let mut member = subscribe(&queue).await;
     publish_all(&queue, 0..1).await;
-    eventually("the end of the lock", async || queue.client_errors().count(), |errors| *errors > 0).await;
-    // Time enough for the two other deliveries.
+    until("the end of the lock", async || queue.client_errors().count() > 0).await;
+    // A member that went on fetching would use up the two other deliveries meanwhile.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert_eq!(number_of(&receive(&mut member).await), 0);
     close_and_remove(&queue).await;

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use queuebench_queue::kafka::{Kafka, Sasl, SaslMechanism, Secret};
 use queuebench_queue::{DepthError, Durability, Queue, QueueError};
+use queuebench_waiting::{DEADLINE, until};
 
-use super::common::{
-    PATIENCE, close_and_remove, eventually, fresh, open, publish_all, shared_topic, subscribe, take,
-};
+use super::common::{close_and_remove, fresh, open, publish_all, shared_topic, subscribe, take};
 
 #[tokio::test]
 #[ignore = "needs Kafka"]
@@ -117,7 +116,7 @@ async fn timed_an_unreachable_broker_fails_in_time_with_the_last_error() {
 #[ignore = "needs Kafka"]
 async fn a_login_that_the_broker_does_not_know_is_an_error_without_the_password() {
     let mut config = shared_topic("login");
-    config.connect_timeout_ms = 2_000;
+
     config.sasl = Some(Sasl {
         mechanism: SaslMechanism::Plain,
         username: "user".to_owned(),
@@ -149,13 +148,12 @@ async fn after_a_late_commit(is_pinned: bool) -> (Result<(), DepthError>, Option
         take(&mut member).await;
     }
     old.remove().await.unwrap();
-    let is_gone = |depth: &Result<_, _>| matches!(depth, Err(DepthError::Gone { .. }));
-    eventually("the deletion", async || old.depth_or_gone().await, is_gone).await;
+    until("the deletion", async || matches!(old.depth_or_gone().await, Err(DepthError::Gone { .. }))).await;
 
     let new = open_client().await;
     publish_all(&new, 100..130).await;
     let last_depth = old.depth_or_gone().await.map(drop);
-    old.close(PATIENCE).await.unwrap();
+    old.close(DEADLINE).await.unwrap();
     let mut member = subscribe(&new).await;
     let backlog = new.depth().await.unwrap().total();
     let first = take(&mut member).await;

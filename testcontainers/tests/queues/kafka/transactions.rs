@@ -7,15 +7,17 @@ use queuebench_queue::kafka::{KafkaConfig, Transactions};
 use queuebench_queue::{
     Delivery, DeliveryPromise, Outcome, PublishError, Publisher, Queue, RejectReason, Token,
 };
+use queuebench_waiting::{DEADLINE, until};
 
 use super::common::{
-    PATIENCE, close_and_remove, eventually, numbered, open, open_publisher, options_as, receive, send,
-    send_and_flush, shared_topic, stays_silent, subscribe, take,
+    close_and_remove, deadline_ms, numbered, open, open_publisher, options_as, receive, send, send_and_flush,
+    shared_topic, stays_silent, subscribe, take,
 };
 
 fn transactional(name: &str) -> KafkaConfig {
     let mut config = shared_topic(name);
-    config.transactions = Some(Transactions::new(config.topic.clone()));
+    config.transactions =
+        Some(Transactions { timeout_ms: 2 * deadline_ms(), ..Transactions::new(config.topic.clone()) });
     config
 }
 
@@ -23,7 +25,7 @@ fn transactional(name: &str) -> KafkaConfig {
 #[ignore = "needs Kafka"]
 async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged() {
     let mut config = transactional("visible");
-    config.transactions.as_mut().unwrap().interval_ms = 20_000;
+    config.transactions.as_mut().unwrap().interval_ms = deadline_ms();
     let queue = open(config.clone()).await;
     assert_eq!(queue.promise().delivery, DeliveryPromise::ExactlyOnce);
     let mut reader = subscribe(&queue).await;
@@ -39,13 +41,13 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
     }
     assert!(stays_silent(&mut reader).await, "read before the commit");
     assert_eq!(outcomes.len(), 0, "acknowledged before the commit");
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(outcomes.count(Outcome::Acknowledged), 50);
     let mut seen = BTreeSet::new();
     for _ in 0..50 {
         assert!(seen.insert(take(&mut reader).await));
     }
-    dirty.close(PATIENCE).await.unwrap();
+    dirty.close(DEADLINE).await.unwrap();
     close_and_remove(&queue).await;
 }
 
@@ -54,7 +56,7 @@ async fn messages_become_visible_with_their_group_and_only_then_are_acknowledged
 async fn messages_behind_an_open_transaction_count_as_waiting() {
     let mut config = transactional("behind");
     config.partitions = 1;
-    config.transactions.as_mut().unwrap().interval_ms = 20_000;
+    config.transactions.as_mut().unwrap().interval_ms = deadline_ms();
     let queue = open(config.clone()).await;
     let plain = open(KafkaConfig { transactions: None, ..config }).await;
     let mut dirty_reader = subscribe(&plain).await;
@@ -65,7 +67,7 @@ async fn messages_behind_an_open_transaction_count_as_waiting() {
     let (publisher, _) = open_publisher(&plain).await;
     send_and_flush(&publisher, [1]).await;
     assert_eq!(queue.depth().await.unwrap().ready, Some(2));
-    plain.close(PATIENCE).await.unwrap();
+    plain.close(DEADLINE).await.unwrap();
     close_and_remove(&queue).await;
 }
 
@@ -78,7 +80,7 @@ async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
     let (publisher, outcomes) = open_publisher(&queue).await;
     send(&publisher, 0..1_050).await;
     // Nobody flushes: the last half-full transaction ends by its age.
-    eventually("outcomes", async || outcomes.count(Outcome::Acknowledged), |count| *count == 1_050).await;
+    until("all are acknowledged", async || outcomes.count(Outcome::Acknowledged) == 1_050).await;
     let mut reader = subscribe(&queue).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 1_050 {
@@ -91,7 +93,7 @@ async fn groups_end_by_number_and_by_age_and_many_follow_each_other() {
 #[ignore = "needs Kafka"]
 async fn an_aborted_group_is_rejected_and_never_seen() {
     let mut config = transactional("aborted");
-    config.transactions.as_mut().unwrap().interval_ms = 20_000;
+    config.transactions.as_mut().unwrap().interval_ms = deadline_ms();
     // The broker takes nothing without a key for a compacted topic, so it refuses the whole transaction.
     config.topic_settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
     config.partitions = 1;
@@ -100,7 +102,7 @@ async fn an_aborted_group_is_rejected_and_never_seen() {
     let (publisher, outcomes) = open_publisher(&queue).await;
     send(&publisher, 0..10).await;
     let _ = publisher.publish(numbered(10).with_key(""), Token(10)).await.unwrap();
-    assert_eq!(publisher.flush(PATIENCE).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(outcomes.count(Outcome::Rejected(RejectReason::NotSent)), 11);
     // The refused batch leaves a gap in the partition's sequence numbers, which may cost one more transaction.
     for number in [11, 12] {
@@ -143,6 +145,6 @@ async fn a_second_producer_of_the_same_name_fences_the_first() {
     assert_eq!(seen, BTreeSet::from([0, 1]));
     assert!(stays_silent(&mut reader).await);
     let _ = old.close(Duration::from_secs(5)).await;
-    new.close(PATIENCE).await.unwrap();
+    new.close(DEADLINE).await.unwrap();
     old.remove().await.unwrap();
 }
