@@ -2,21 +2,29 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::conformance::{self, Capabilities, Factory, Requirements};
 use queuebench_queue::{Acknowledge, Credentials, DepthError, Durability, QueueError, SubscribeOptions};
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
+use queuebench_waiting::DEADLINE;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, rustls};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// The cases of the suite that wait until the server takes messages back from a consumer.
+const CASES_OF_REDELIVERY: [&str; 2] = ["redelivery_after_crash", "broker_restart"];
+
+/// The `ack_wait_ms` of a case. It is short only where the case waits for it, since a slow consumer would lose its
+/// messages too.
+pub(crate) fn ack_wait_ms(wanted: Requirements) -> u64 {
+    if CASES_OF_REDELIVERY.contains(&wanted.case) { 2_000 } else { DEADLINE.as_secs() * 1_000 }
+}
 
 pub(crate) async fn server(name: &str, durability: Durability) -> Running {
-    let options = StartOptions { via: Via::Native, durability, ..StartOptions::default() };
+    let options =
+        StartOptions { via: Via::Native, durability, time_limit: DEADLINE, ..StartOptions::default() };
     start(name.parse().unwrap(), options).await.unwrap()
 }
 
@@ -35,6 +43,11 @@ pub(crate) async fn open<C: Client>(address: &str, settings: &Value) -> Result<C
     let name = format!("queue-{}", OPENED.fetch_add(1, Ordering::Relaxed));
     let mut config =
         fresh::<C>(&QueueSpec { durability: Durability::ProcessCrash, ..QueueSpec::new(&name, address) });
+    for limit in ["connect_timeout_ms", "answer_timeout_ms"] {
+        if let Some(limit) = config.get_mut(limit) {
+            *limit = json!(DEADLINE.as_secs() * 1_000);
+        }
+    }
     for (key, value) in settings.as_object().unwrap().clone() {
         config[key] = value;
     }
@@ -57,7 +70,7 @@ impl<C: Client> Queues<C> {
         Self {
             address: address.to_owned(),
             settings,
-            capabilities: Capabilities::plain(PATIENCE),
+            capabilities: Capabilities::plain(DEADLINE),
             client: Default::default(),
         }
     }
@@ -88,8 +101,12 @@ impl<C: Client> Factory for Queues<C> {
         self.capabilities
     }
 
-    async fn open(&self, _: Requirements) -> Result<C, QueueError> {
-        open(&self.address, &self.settings).await
+    async fn open(&self, wanted: Requirements) -> Result<C, QueueError> {
+        let mut settings = self.settings.clone();
+        if fresh::<C>(&QueueSpec::new(wanted.case, &self.address)).get("ack_wait_ms").is_some() {
+            settings["ack_wait_ms"] = ack_wait_ms(wanted).into();
+        }
+        open(&self.address, &settings).await
     }
 }
 

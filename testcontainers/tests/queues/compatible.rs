@@ -8,19 +8,14 @@ use queuebench_queue::kafka::Kafka;
 use queuebench_queue::rabbitmq::Rabbitmq;
 use queuebench_queue::redis::Redis;
 use queuebench_queue::{Durability, Queue as _};
-use queuebench_testcontainers::{Running, StartOptions, Via, start};
+
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-async fn server(name: &str) -> Running {
-    // A busy machine gives a broker little time to start.
-    let options =
-        StartOptions { via: Via::Native, time_limit: Duration::from_secs(240), ..StartOptions::default() };
-    start(name.parse().unwrap(), options).await.unwrap()
-}
+use crate::common::server;
 
 /// Pairs of equal length, so that no frame changes its size.
 type Changes = Vec<(Vec<u8>, Vec<u8>)>;
@@ -79,7 +74,7 @@ fn version(findings: &Findings) -> &str {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_server_like_redis_has_its_own_name_and_is_asked_for_each_command() {
-    let redis = server("redis").await;
+    let redis = server("redis", Durability::ProcessCrash).await;
     let like_garnet = [("redis_version:8", "redis_version:2"), ("redis_git_sha1:", "garnet_version:")];
     let found = findings::<Redis>(&relay(redis.address(), &like_garnet).await, Durability::Volatile).await;
     assert!(version(&found).starts_with("Garnet ") && found.obstacles.is_empty(), "{found:?}");
@@ -92,7 +87,7 @@ async fn a_server_like_redis_has_its_own_name_and_is_asked_for_each_command() {
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn long_check_a_server_like_rabbitmq_has_its_own_versions_and_is_asked_for_a_queue() {
-    let rabbitmq = server("rabbitmq").await;
+    let rabbitmq = server("rabbitmq", Durability::ProcessCrash).await;
     let like_lavinmq = [("RabbitMQ", "Lavin MQ"), ("versionS\0\0\0\x054", "versionS\0\0\0\x052")];
     let found =
         findings::<Rabbitmq>(&relay(rabbitmq.address(), &like_lavinmq).await, Durability::PowerLoss).await;
@@ -107,7 +102,7 @@ async fn long_check_a_server_like_rabbitmq_has_its_own_versions_and_is_asked_for
 #[tokio::test]
 #[ignore = "needs Kafka"]
 async fn long_check_a_kafka_that_hides_its_flushing_runs_with_the_stated_class() {
-    let kafka = server("kafka").await;
+    let kafka = server("kafka", Durability::ProcessCrash).await;
     assert!(!findings::<Kafka>(kafka.address(), Durability::PowerLoss).await.proof.is_stated());
 
     let hidden = [("flush.interval.messages", "flush.interval.hidden__")];

@@ -7,18 +7,22 @@ use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::guest::{Findings, examine};
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::{Postgres, PostgresConfig};
-use queuebench_queue::{ClientKind, Durability, Outcome, Producer, Queue as _, QueueConfig, conformance};
+use queuebench_queue::{ClientKind, Outcome, Producer, Queue as _, QueueConfig, conformance};
 use queuebench_testcontainers::External;
+use queuebench_waiting::DEADLINE;
 use serde_json::json;
 
-use crate::common::{Queues, open, server};
-use crate::postgres::administrator;
+use crate::common::{Queues, open};
+use crate::postgres::{administrator, server_with_quick_logins};
 
 /// The settings that `--at postgres=URL` gives.
 fn at(url: &str) -> PostgresConfig {
     let external = External::at_for("postgres".parse().unwrap(), url).unwrap();
     let mut settings = json!(Postgres::fresh(&QueueSpec::new("t", &external.address)));
     Postgres::admit(&mut settings, &external.credentials);
+    for limit in ["connect_timeout_ms", "answer_timeout_ms"] {
+        settings[limit] = json!(DEADLINE.as_secs() * 1_000);
+    }
     serde_json::from_value(settings).unwrap()
 }
 
@@ -35,7 +39,7 @@ async fn findings(url: &str) -> Findings {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs PostgreSQL"]
 async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let client = administrator(&server).await;
     client
         .batch_execute("ALTER ROLE postgres SET default_transaction_isolation = serializable")
@@ -63,8 +67,7 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
     let _pooler =
         spawn("pgbouncer").or_else(|_| spawn("/usr/sbin/pgbouncer")).expect("pgbouncer is installed");
     let pool = pool.to_string();
-    let mut tables =
-        Queues::<Postgres>::new(&pool, json!({ "ack_wait_ms": 2_000, "durability": "volatile" }));
+    let mut tables = Queues::<Postgres>::new(&pool, json!({  "durability": "volatile" }));
     tables.capabilities.groups = false;
     Box::pin(conformance::run_all(&tables)).await.assert_passed();
 
@@ -102,7 +105,7 @@ async fn behind_a_pooler_it_conforms_and_leaves_nothing_in_the_session() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn an_address_means_what_it_means_to_psql() {
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let files = tempfile::tempdir().unwrap();
     let dir = files.path().display();
     for name in ["own", "other"] {
@@ -121,7 +124,7 @@ async fn an_address_means_what_it_means_to_psql() {
     let statements = format!(
         "ALTER SYSTEM SET ssl = on; ALTER SYSTEM SET ssl_cert_file = '{dir}/own.crt'; \
          ALTER SYSTEM SET ssl_key_file = '{dir}/own.key'; ALTER SYSTEM SET unix_socket_directories = '{dir}'; \
-         CREATE USER app PASSWORD 'word'; CREATE SCHEMA jobs AUTHORIZATION app; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
+          CREATE USER app PASSWORD 'word'; CREATE SCHEMA jobs AUTHORIZATION app; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
     );
     for statement in statements.split(';') {
         client.batch_execute(statement).await.unwrap();
@@ -149,7 +152,13 @@ async fn an_address_means_what_it_means_to_psql() {
             "tls true",
         ),
         (&format!("host={dir}"), "tls false"),
-        (&format!("host=127.0.0.1,127.0.0.1&port={frozen_port},{port}&connect_timeout=2"), "tls true"),
+        // The timeout holds for the second host too, so this log-in computes nothing: it has no TLS and no password.
+        (
+            &format!(
+                "host=127.0.0.1,127.0.0.1&port={frozen_port},{port}&connect_timeout=2&user=postgres&sslmode=disable&dbname=postgres"
+            ),
+            "tls false",
+        ),
     ] {
         let config = at(&format!("{plain}?options=-csearch_path%3Djobs&{query}"));
         let said = match Postgres::open(config.clone()).await {

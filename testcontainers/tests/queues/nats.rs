@@ -18,6 +18,7 @@ use queuebench_queue::{
     SubscribeOptions, Subscriber,
 };
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start, start_cluster};
+use queuebench_waiting::{DEADLINE, in_time};
 use serde_json::json;
 
 use crate::common;
@@ -34,6 +35,7 @@ impl Streams {
             subject: format!("test.{stream}"),
             stream: stream.to_owned(),
             monitor_url: self.server.monitoring_url(),
+            connect_timeout_ms: DEADLINE.as_secs() * 1_000,
             ..NatsConfig::default()
         }
     }
@@ -47,7 +49,7 @@ impl Factory for Streams {
             full: Full::Rejects,
             groups: false,
             deduplicates: true,
-            ..Capabilities::plain(Duration::from_secs(15))
+            ..Capabilities::plain(DEADLINE)
         }
     }
 
@@ -55,16 +57,13 @@ impl Factory for Streams {
         Nats::open(NatsConfig {
             retention: NatsRetention::WorkQueue,
             max_messages: wanted.capacity.map(|capacity| capacity as u64),
-            ack_wait_ms: 2_000,
-            ack_timeout_ms: 2_000,
-            ping_interval_ms: 500,
+            ack_wait_ms: common::ack_wait_ms(wanted),
             ..self.config(wanted.case)
         })
         .await
     }
 }
 
-/// The server, or `None` if its provisioner is unavailable.
 async fn open(options: StartOptions) -> Running {
     start(Server::Nats, options).await.unwrap()
 }
@@ -79,18 +78,18 @@ async fn conforms(via: Via) {
     let report = Box::pin(conformance::run_all_disturbed(&streams, restart)).await;
     println!("{report}");
     report.assert_passed();
-    streams.server.stop(Duration::from_secs(20)).await.unwrap();
+    streams.server.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS"]
-async fn nats_conforms_on_a_native_server() {
+async fn long_check_nats_conforms_on_a_native_server() {
     conforms(Via::Native).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a container engine"]
-async fn nats_conforms_in_a_container() {
+async fn long_check_nats_conforms_in_a_container() {
     conforms(Via::Docker).await;
 }
 
@@ -115,7 +114,7 @@ async fn the_server_itself_says_which_durability_it_keeps() {
             assert!(matches!(error, QueueError::Setting { setting: "durability", .. }), "{error}");
             assert!(!settings.contains_key("jetstream.sync_always"), "{settings:?}");
         }
-        streams.server.stop(Duration::from_secs(20)).await.unwrap();
+        streams.server.stop(DEADLINE).await.unwrap();
     }
 }
 
@@ -141,8 +140,7 @@ async fn publish(queue: &Nats, count: usize) {
 async fn take(queue: &Nats, prefetch: usize, count: usize) {
     let mut subscriber = queue.subscriber(options(prefetch)).await.unwrap();
     for number in 0..count {
-        let next = tokio::time::timeout(Duration::from_secs(20), subscriber.recv()).await;
-        let delivery = next.unwrap_or_else(|_| panic!("{number} of {count} came")).unwrap();
+        let delivery = in_time(&format!("message {number} of {count}"), subscriber.recv()).await.unwrap();
         assert_eq!(delivery.message().payload, number.to_string());
         delivery.ack().await.unwrap();
     }
@@ -216,56 +214,61 @@ async fn messages_are_asked_for_as_the_consumer_allows() {
     theirs.create_consumer_on_stream(demanding, "LIMITED").await.unwrap();
     let mut refused =
         queue.subscriber(SubscribeOptions { group: "demanding".to_owned(), ..options(1) }).await.unwrap();
-    let refusal = tokio::time::timeout(Duration::from_secs(60), refused.recv()).await.unwrap().unwrap_err();
+    let refusal = in_time("a refusal", refused.recv()).await.unwrap_err();
     let SubscribeError::Client { reason, .. } = &refusal else { panic!("{refusal}") };
     assert!(reason.contains("refuses every request for messages: Bad Request"), "{reason}");
 }
 
-/// The lost server also leads the metadata, so nobody may answer a question about the consumer.
 #[tokio::test]
 #[ignore = "needs NATS and a calm machine"]
 async fn timed_a_subscriber_goes_on_as_soon_as_its_consumer_has_a_new_leader() {
-    for is_frozen in [false, true] {
-        let on_loopback = StartOptions { via: Via::Native, ..StartOptions::default() };
-        let cluster = start_cluster(Server::Nats, 3, &on_loopback).await.unwrap();
-        // That is the leader of the metadata.
-        let lost = cluster.last_to_upgrade("S").await.unwrap();
-        let streams = NatsConfig { stream: "S".to_owned(), replicas: 3, ..NatsConfig::default() };
-        let address = cluster.members()[(lost + 1) % 3].address();
-        let queue = Nats::open(NatsConfig { servers: vec![address.to_owned()], ..streams }).await.unwrap();
-        publish(&queue, 2).await;
-        let mut subscriber = queue.subscriber(options(1)).await.unwrap();
-        let first = subscriber.recv().await.unwrap();
+    // Both wait for an election nearly all the time.
+    tokio::join!(
+        Box::pin(goes_on_after_losing_the_leader(false)),
+        Box::pin(goes_on_after_losing_the_leader(true))
+    );
+}
 
-        let observer = async_nats::connect(address).await.unwrap();
-        let mut elections =
-            observer.subscribe("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED.S.g").await.unwrap();
-        let name = cluster.name(lost).unwrap();
-        let context = jetstream::new(observer.clone());
-        let stream = context.get_stream("S").await.unwrap();
-        if stream.consumer_info("g").await.unwrap().cluster.unwrap().leader.unwrap() != name {
-            let placement = format!(r#"{{"placement":{{"preferred":"{name}"}}}}"#);
-            observer.request("$JS.API.CONSUMER.LEADER.STEPDOWN.S.g", placement.into()).await.unwrap();
-            tokio::time::timeout(Duration::from_secs(30), elections.next()).await.unwrap();
-        }
+/// The lost server also leads the metadata, so nobody may answer a question about the consumer.
+async fn goes_on_after_losing_the_leader(is_frozen: bool) {
+    let on_loopback = StartOptions { via: Via::Native, ..StartOptions::default() };
+    let cluster = start_cluster(Server::Nats, 3, &on_loopback).await.unwrap();
+    // That is the leader of the metadata.
+    let lost = cluster.last_to_upgrade("S").await.unwrap();
+    let streams = NatsConfig { stream: "S".to_owned(), replicas: 3, ..NatsConfig::default() };
+    let address = cluster.members()[(lost + 1) % 3].address();
+    let queue = Nats::open(NatsConfig { servers: vec![address.to_owned()], ..streams }).await.unwrap();
+    publish(&queue, 2).await;
+    let mut subscriber = queue.subscriber(options(1)).await.unwrap();
+    let first = subscriber.recv().await.unwrap();
 
-        let member = &cluster.members()[lost];
-        if is_frozen { member.pause().await } else { member.kill().await }.unwrap();
-        let elected = async {
-            elections.next().await;
-            Instant::now()
-        };
-        let received = async {
-            first.ack().await.unwrap();
-            subscriber.recv().await.unwrap();
-            Instant::now()
-        };
-        let both = tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(elected, received) });
-        let (elected, received) = both.await.unwrap();
-        let waited = received.saturating_duration_since(elected);
-        assert!(waited < Duration::from_secs(1), "{waited:?} after the election; frozen: {is_frozen}");
-        member.kill().await.ok();
+    let observer = async_nats::connect(address).await.unwrap();
+    let mut elections = observer.subscribe("$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED.S.g").await.unwrap();
+    let name = cluster.name(lost).unwrap();
+    let context = jetstream::new(observer.clone());
+    let stream = context.get_stream("S").await.unwrap();
+    if stream.consumer_info("g").await.unwrap().cluster.unwrap().leader.unwrap() != name {
+        let placement = format!(r#"{{"placement":{{"preferred":"{name}"}}}}"#);
+        observer.request("$JS.API.CONSUMER.LEADER.STEPDOWN.S.g", placement.into()).await.unwrap();
+        in_time("an election", elections.next()).await;
     }
+
+    let member = &cluster.members()[lost];
+    if is_frozen { member.pause().await } else { member.kill().await }.unwrap();
+    let elected = async {
+        elections.next().await;
+        Instant::now()
+    };
+    let received = async {
+        first.ack().await.unwrap();
+        subscriber.recv().await.unwrap();
+        Instant::now()
+    };
+    let (elected, received) =
+        in_time("an election and a message", async { tokio::join!(elected, received) }).await;
+    let waited = received.saturating_duration_since(elected);
+    assert!(waited < Duration::from_secs(1), "{waited:?} after the election; frozen: {is_frozen}");
+    member.kill().await.ok();
 }
 
 /// The server's race is too rare for a test. A file in the place of the stream's folder gets the same refusal, and the

@@ -15,12 +15,13 @@ use queuebench_queue::{
 };
 use queuebench_queue::{kafka::Kafka, nats::Nats, postgres::Postgres, rabbitmq::Rabbitmq};
 use queuebench_testcontainers::{Cluster, StartOptions, Via, start_cluster};
+use queuebench_waiting::DEADLINE;
 use tokio::time::{Instant, interval, timeout};
 
 use crate::common::fresh;
 
 /// How long a member stays down at most.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LONGEST_OUTAGE: Duration = Duration::from_secs(60);
 /// A connected client needs a timeout to learn that a server is frozen. A fresh one is told which to avoid.
 const DETECTION: Duration = Duration::from_secs(10);
 
@@ -28,7 +29,7 @@ const DETECTION: Duration = Duration::from_secs(10);
 #[ignore = "needs NATS"]
 async fn long_check_our_client_works_again_if_a_fresh_one_does() {
     let named = std::env::var("QUEUEBENCH_OUTAGES").ok();
-    let allowed = if named.is_some() { DETECTION } else { PATIENCE };
+    let allowed = if named.is_some() { DETECTION } else { LONGEST_OUTAGE };
     let mut late = Vec::new();
     for backend in named.as_deref().unwrap_or("nats").split(',') {
         late.extend(match backend {
@@ -47,7 +48,7 @@ async fn each_member<C: Client>(allowed: Duration) -> Vec<String> {
     let options = StartOptions {
         via: Via::Native,
         durability: Durability::NodeLoss,
-        time_limit: PATIENCE * 5,
+        time_limit: DEADLINE,
         ..Default::default()
     };
     let cluster = start_cluster(C::NAME.parse().unwrap(), 3, &options).await.unwrap();
@@ -73,7 +74,7 @@ async fn each_member<C: Client>(allowed: Duration) -> Vec<String> {
             };
             Some((queue.subscriber(group).await.ok()?, producer, queue))
         };
-        let (mut subscriber, producer, queue) = until_some(connect, PATIENCE / 6).await.unwrap();
+        let (mut subscriber, producer, queue) = until_some(connect, LONGEST_OUTAGE / 6).await.unwrap();
         let greet = async |_| {
             let outcome =
                 producer.publish(Message::new(hello.clone()).with_id(hello.clone())).await.ok()?.await;
@@ -149,7 +150,7 @@ async fn until_some<T>(attempt: impl AsyncFn(u32) -> Option<T>, pause: Duration)
             }
         }
     };
-    timeout(PATIENCE, first).await.ok()
+    timeout(LONGEST_OUTAGE, first).await.ok()
 }
 
 async fn receive(subscriber: &mut impl Subscriber, payload: &str) -> Option<()> {
@@ -163,5 +164,5 @@ async fn receive(subscriber: &mut impl Subscriber, payload: &str) -> Option<()> 
             }
         }
     };
-    timeout(PATIENCE, found).await.ok()
+    timeout(LONGEST_OUTAGE, found).await.ok()
 }

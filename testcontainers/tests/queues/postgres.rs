@@ -1,33 +1,40 @@
 //! PostgreSQL.
 
-use std::time::Duration;
-
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::Postgres;
 use queuebench_queue::{
     Delivery, Durability, Outcome, Producer, Queue, QueueError, RejectReason, Subscriber,
 };
 use queuebench_testcontainers::Running;
+use queuebench_waiting::{DEADLINE, until};
 use serde_json::json;
 
-use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
+use crate::common::{Queues, open, options, server, speaks_tls};
 use crate::refusals::{self, refuses};
 
 mod claims;
 mod variants;
 
+async fn conforms(server: &Running, acknowledge: &str, partitions: u64) {
+    let settings = json!({ "acknowledge": acknowledge, "partitions": partitions });
+    let storage = open::<Postgres>(server.address(), &settings).await.unwrap().storage().await;
+    assert!(storage.unwrap().unwrap().bytes >= partitions * 8_192, "each partition has an index");
+    let mut tables = Queues::<Postgres>::new(server.address(), settings);
+    tables.capabilities.groups = false;
+    tables.conform(server).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
+async fn long_check_a_partitioned_table_that_marks_its_rows_conforms() {
+    conforms(&server_with_quick_logins().await, "mark", 4).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
-    let server = server("postgres", Durability::ProcessCrash).await;
-    for (acknowledge, partitions) in [("delete", 1), ("mark", 4)] {
-        let settings = json!({ "ack_wait_ms": 2_000, "acknowledge": acknowledge, "partitions": partitions });
-        let storage = open::<Postgres>(server.address(), &settings).await.unwrap().storage().await;
-        assert!(storage.unwrap().unwrap().bytes >= partitions * 8_192, "each partition has an index");
-        let mut tables = Queues::<Postgres>::new(server.address(), settings);
-        tables.capabilities.groups = false;
-        tables.conform(&server).await;
-    }
+    let server = server_with_quick_logins().await;
+    conforms(&server, "delete", 1).await;
     speaks_tls::<Postgres>(&server, true).await;
     let with =
         |client| refuses::<Postgres>(server.address(), refusals::Postgres, json!({ "client": client }));
@@ -53,7 +60,7 @@ async fn the_server_itself_says_which_durability_it_keeps() {
                 assert!(matches!(error, QueueError::Setting { setting: "durability", .. }), "{error}");
             }
         }
-        server.stop(Duration::from_secs(20)).await.unwrap();
+        server.stop(DEADLINE).await.unwrap();
     }
 }
 
@@ -61,7 +68,7 @@ async fn the_server_itself_says_which_durability_it_keeps() {
 #[ignore = "needs PostgreSQL"]
 async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
     const COUNT: i64 = 100;
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let queue = open::<Postgres>(server.address(), &json!({})).await.unwrap();
     let mut subscriber = queue.subscriber(options(500)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
@@ -69,19 +76,12 @@ async fn a_consumer_that_began_on_an_empty_table_does_not_scan_all_of_it() {
         assert_eq!(producer.publish(Message::new("x")).await.unwrap().await, Outcome::Acknowledged);
         subscriber.recv().await.unwrap().ack().await.unwrap();
     }
-    queue.close(PATIENCE).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
 
     let client = administrator(&server).await;
-    let counted = async {
-        loop {
-            let scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE n_tup_del = $1";
-            match client.query_opt(scans, &[&COUNT]).await.unwrap() {
-                Some(row) => return row.get::<_, i64>(0),
-                None => tokio::time::sleep(Duration::from_millis(50)).await,
-            }
-        }
-    };
-    let scans = tokio::time::timeout(PATIENCE, counted).await.expect("the server counts the deletes");
+    let query = "SELECT seq_scan FROM pg_stat_user_tables WHERE n_tup_del = $1";
+    let counted = async || client.query_opt(query, &[&COUNT]).await.unwrap();
+    let scans: i64 = until("the server counts the deletes", counted).await.get(0);
     assert!(scans < 10, "{scans} scans");
 }
 
@@ -112,8 +112,8 @@ async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
         let opened = open::<Postgres>(server.address(), &json!({ "user": user, "password": password })).await;
         opened.map(drop).map_err(|error| error.to_string())
     };
-    let reloaded = async { while log_in("postgres", Some(&password)).await.is_ok() {} };
-    tokio::time::timeout(PATIENCE, reloaded).await.expect("the server reads its new rules");
+    until("the server reads its new rules", async || log_in("postgres", Some(&password)).await.is_err())
+        .await;
 
     for (user, ..) in users {
         assert_eq!(log_in(user, Some("pä ss")).await, Ok(()), "{user}");
@@ -127,7 +127,7 @@ async fn every_kind_of_password_logs_in_and_a_wrong_one_does_not() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
     let publish = async |message| producer.publish(message).await.unwrap().await;
@@ -136,9 +136,11 @@ async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
     assert_eq!(publish(Message::new("first").with_id("ü").with_key("k")).await, Outcome::Acknowledged);
 
     let client = administrator(&server).await;
-    let close =
-        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = 'queuebench'";
-    client.batch_execute(close).await.unwrap();
+    let deadline_ms = DEADLINE.as_millis();
+    let close = format!(
+        "SELECT pg_terminate_backend(pid, {deadline_ms}) FROM pg_stat_activity WHERE application_name = 'queuebench'"
+    );
+    client.batch_execute(&close).await.unwrap();
     assert_eq!(queue.depth().await.unwrap().ready, Some(1));
     assert_eq!(publish(Message::new("second")).await, Outcome::Acknowledged);
 
@@ -146,6 +148,16 @@ async fn a_refused_statement_and_a_closed_connection_cost_no_later_message() {
     let rows: Vec<(&str, &[u8], &[u8])> =
         rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect();
     assert_eq!(rows, [("ü", &b"k"[..], &b"first"[..]), ("", b"", b"second")]);
+}
+
+/// It asks for no password. Hashing one for each connection costs an unoptimised client more than all else in a test.
+pub(crate) async fn server_with_quick_logins() -> Running {
+    let server = server("postgres", Durability::ProcessCrash).await;
+    let client = administrator(&server).await;
+    let file: String = client.query_one("SHOW hba_file", &[]).await.unwrap().get(0);
+    std::fs::write(file, "host all all 127.0.0.1/32 trust\n").unwrap();
+    client.batch_execute("SELECT pg_reload_conf()").await.unwrap();
+    server
 }
 
 /// A client that is not ours.

@@ -2,23 +2,27 @@
 
 use queuebench_queue::message::Message;
 use queuebench_queue::rabbitmq::Rabbitmq;
-use queuebench_queue::{Durability, Outcome, Producer, Queue, RejectReason};
+use queuebench_queue::{Durability, Outcome, Producer, Queue, RejectReason, conformance};
+use queuebench_testcontainers::Running;
 use serde_json::json;
 
 use crate::common::{Queues, open, server, speaks_tls};
 use crate::refusals::{self, refuses};
 
+fn queues(server: &Running, kind: &str, client: &str) -> Queues<Rabbitmq> {
+    let settings = json!({ "kind": kind, "client": client, "max_payload_bytes": 1 << 20 });
+    let mut queues = Queues::new(server.address(), settings);
+    queues.capabilities.depth = kind != "stream";
+    queues.capabilities.max_payload_bytes = Some(1 << 20);
+    queues
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
-async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
+async fn streams_conform_and_quorum_queues_also_across_a_kill() {
     let server = server("rabbitmq", Durability::ProcessCrash).await;
-    for kind in ["quorum", "stream"] {
-        let mut queues =
-            Queues::<Rabbitmq>::new(server.address(), json!({ "kind": kind, "max_payload_bytes": 1 << 20 }));
-        queues.capabilities.depth = kind == "quorum";
-        queues.capabilities.max_payload_bytes = Some(1 << 20);
-        queues.conform(&server).await;
-    }
+    queues(&server, "quorum", "tuned").conform(&server).await;
+    Box::pin(conformance::run_all(&queues(&server, "stream", "tuned"))).await.assert_passed();
     speaks_tls::<Rabbitmq>(&server, false).await;
     let with =
         |client| refuses::<Rabbitmq>(server.address(), refusals::RABBITMQ, json!({ "client": client }));
@@ -39,14 +43,10 @@ async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
-async fn long_check_classic_queues_and_streams_conform_with_the_stock_client() {
+async fn long_check_streams_and_the_stock_client_conform_across_a_kill() {
     let server = server("rabbitmq", Durability::ProcessCrash).await;
-    for kind in ["classic", "stream"] {
-        let settings = json!({ "kind": kind, "client": "stock", "max_payload_bytes": 1 << 20 });
-        let mut queues = Queues::<Rabbitmq>::new(server.address(), settings);
-        queues.capabilities.depth = kind == "classic";
-        queues.capabilities.max_payload_bytes = Some(1 << 20);
-        queues.conform(&server).await;
+    for (kind, client) in [("stream", "tuned"), ("classic", "stock"), ("stream", "stock")] {
+        queues(&server, kind, client).conform(&server).await;
     }
     let queue =
         open::<Rabbitmq>(server.address(), &json!({ "kind": "classic", "client": "stock" })).await.unwrap();

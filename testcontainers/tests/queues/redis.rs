@@ -1,25 +1,23 @@
 //! Redis.
 
-use std::time::Duration;
-
 use queuebench_queue::message::Message;
 use queuebench_queue::redis::Redis;
 use queuebench_queue::{
     Delivery, Durability, Outcome, Producer, Queue, QueueError, RejectReason, Subscriber,
 };
+use queuebench_waiting::{DEADLINE, in_time, until};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
+use crate::common::{Queues, open, options, server, speaks_tls};
 use crate::refusals::{self, refuses};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Redis"]
 async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
     let server = server("redis", Durability::ProcessCrash).await;
-    Queues::<Redis>::new(server.address(), json!({ "ack_wait_ms": 2_000 })).conform(&server).await;
+    Queues::<Redis>::new(server.address(), json!({})).conform(&server).await;
     speaks_tls::<Redis>(&server, false).await;
     refuses::<Redis>(server.address(), refusals::REDIS, json!({})).await;
 }
@@ -28,7 +26,7 @@ async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
 #[ignore = "needs Redis"]
 async fn the_stock_client_conforms() {
     let server = server("redis", Durability::ProcessCrash).await;
-    let settings = json!({ "client": "stock", "ack_wait_ms": 2_000 });
+    let settings = json!({ "client": "stock" });
     Queues::<Redis>::new(server.address(), settings).conform(&server).await;
     refuses::<Redis>(server.address(), refusals::REDIS, json!({ "client": "stock" })).await;
 }
@@ -57,7 +55,7 @@ async fn a_server_at_its_memory_limit_rejects_the_message() {
 #[ignore = "needs Redis"]
 async fn clients_wait_while_a_restarted_server_loads_its_data() {
     let server = server("redis", Durability::ProcessCrash).await;
-    let queue = open::<Redis>(server.address(), &json!({ "answer_timeout_ms": 30_000 })).await.unwrap();
+    let queue = open::<Redis>(server.address(), &json!({})).await.unwrap();
     let mut subscriber = queue.subscriber(options(1)).await.unwrap();
     let producer = Producer::open(&queue, 1).await.unwrap();
     // The server replays these writes for about a second, which spans several attempts of each client.
@@ -78,12 +76,12 @@ async fn clients_wait_while_a_restarted_server_loads_its_data() {
         }
     };
     let all = async { tokio::join!(server.restart(), publish, subscriber.recv()) };
-    let (restarted, outcome, delivery) = timeout(PATIENCE, all).await.unwrap();
+    let (restarted, outcome, delivery) = in_time("the server and both clients are back", all).await;
 
     restarted.unwrap();
     assert_eq!(outcome, Outcome::Acknowledged);
     assert_eq!(delivery.unwrap().message().payload, "after");
-    server.stop(Duration::from_secs(20)).await.unwrap();
+    server.stop(DEADLINE).await.unwrap();
 }
 
 /// Redis 7.2 comes back from a restart with too low a count of the entries that a group has read.
@@ -100,7 +98,7 @@ async fn a_group_at_the_end_of_its_stream_has_no_depth_whatever_its_lag() {
 
     assert_eq!(command(server.address(), "XGROUP SETID s g 0").await, "+OK\r\n");
     assert_eq!(queue.depth().await.unwrap().ready, Some(3));
-    server.stop(Duration::from_secs(20)).await.unwrap();
+    server.stop(DEADLINE).await.unwrap();
 }
 
 /// The durability class is a setting of the server, so the test reads it back from the server.
@@ -121,7 +119,7 @@ async fn the_server_itself_says_which_durability_it_keeps() {
         };
         let sync = if durability == Durability::PowerLoss { "always" } else { "no" };
         assert_eq!((settings["appendonly"].as_str(), settings["appendfsync"].as_str()), ("yes", sync));
-        server.stop(Duration::from_secs(20)).await.unwrap();
+        server.stop(DEADLINE).await.unwrap();
     }
 }
 
@@ -148,34 +146,25 @@ async fn what_all_groups_have_processed_does_not_fill_the_server() {
     // A queue without a group of its own reports the length of the stream.
     let onlooker =
         open::<Redis>(server.address(), &json!({ "stream": "trimmed", "trim": false })).await.unwrap();
-    let trimmed = async {
-        while onlooker.depth().await.unwrap().ready.unwrap() >= COUNT as u64 / 2 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(Duration::from_secs(20), trimmed).await.expect("the stream is trimmed");
-    server.stop(Duration::from_secs(20)).await.unwrap();
+    let is_trimmed = async || onlooker.depth().await.unwrap().ready.unwrap() < COUNT as u64 / 2;
+    until("the stream is trimmed", is_trimmed).await;
+    server.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn trimming_removes_more_than_one_call_can() {
     let server = server("redis", Durability::ProcessCrash).await;
-    // A call now removes 100 entries, so one call a second would take over three minutes.
+    // A call now removes 100 entries, so one call a second would outlast the deadline.
     for line in [
         "CONFIG SET stream-node-max-entries 1",
-        r#"EVAL "for i = 1, 20000 do redis.call('XADD', 's', '*', 'a', i) end return {ok = 'OK'}" 0"#,
+        r#"EVAL "for i = 1, 30000 do redis.call('XADD', 's', '*', 'a', i) end return {ok = 'OK'}" 0"#,
         "XGROUP CREATE s g $",
     ] {
         assert_eq!(command(server.address(), line).await, "+OK\r\n");
     }
     let queue = open::<Redis>(server.address(), &json!({ "stream": "s" })).await.unwrap();
-    let trimmed = async {
-        while queue.depth().await.unwrap().ready != Some(0) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(PATIENCE, trimmed).await.expect("the stream is trimmed");
+    until("the stream is trimmed", async || queue.depth().await.unwrap().ready == Some(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -191,17 +180,13 @@ async fn both_clients_follow_a_failover() {
         let queue = open::<Redis>(&format!("{first},{second}"), &settings).await.unwrap();
         let mut subscriber = queue.subscriber(options(1)).await.unwrap();
         let producer = Producer::open(&queue, 1).await.unwrap();
-        let followed = async {
-            let to_new = format!("FAILOVER TO {}", new.replace(':', " "));
-            for (address, line) in [(old, to_new.as_str()), (new, "SET is-primary yes")] {
-                while command(address, line).await != "+OK\r\n" {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-            }
-            while producer.publish(Message::new("after")).await.unwrap().await != Outcome::Acknowledged {}
-            subscriber.recv().await.unwrap().ack().await.unwrap();
-        };
-        timeout(PATIENCE, followed).await.expect(client);
+        let to_new = format!("FAILOVER TO {}", new.replace(':', " "));
+        for (address, line) in [(old, to_new.as_str()), (new, "SET is-primary yes")] {
+            until(line, async || command(address, line).await == "+OK\r\n").await;
+        }
+        let publish = async || producer.publish(Message::new("after")).await.unwrap().await;
+        until(client, async || publish().await == Outcome::Acknowledged).await;
+        in_time(client, subscriber.recv()).await.unwrap().ack().await.unwrap();
         queue.remove().await.unwrap();
         assert_eq!(command(new, &format!("EXISTS {client}")).await, ":0\r\n");
     }
@@ -229,7 +214,7 @@ async fn the_message_of_a_dead_consumer_is_claimed_from_behind_many_that_are_in_
 
         // With room for one, a single `XAUTOCLAIM` sees only the first ten.
         let mut idle = queue.subscriber(options(1)).await.unwrap();
-        let claimed = timeout(PATIENCE, idle.recv()).await.unwrap().unwrap();
+        let claimed = in_time("a message", idle.recv()).await.unwrap();
         assert_eq!(claimed.message().payload, "abandoned", "{client}");
     }
 }

@@ -12,7 +12,7 @@ use crate::refusals::{self, refuses};
 #[ignore = "needs NATS"]
 async fn a_driver_is_a_whole_backend() {
     let server = server("nats", Durability::ProcessCrash).await;
-    let streams = Queues::<Driven<StockNats>>::new(server.address(), json!({ "ack_wait_ms": 3_000 }));
+    let streams = Queues::<Driven<StockNats>>::new(server.address(), json!({}));
     Box::pin(conformance::run_all(&streams)).await.assert_passed();
 }
 

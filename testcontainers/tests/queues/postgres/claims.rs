@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use queuebench_queue::message::Message;
 use queuebench_queue::postgres::Postgres;
-use queuebench_queue::{Delivery as _, Durability, Outcome, Producer, Queue as _, Subscriber as _};
+use queuebench_queue::{Delivery as _, Outcome, Producer, Queue as _, Subscriber as _};
+use queuebench_waiting::{in_time, until};
 use serde_json::json;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use tokio_postgres::Client;
 
-use super::administrator;
-use crate::common::{PATIENCE, open, options, server};
+use super::{administrator, server_with_quick_logins};
+use crate::common::{open, options};
 
 /// Logs each `UPDATE` of the table, with the index pages that it read.
 const LOG_CLAIMS: &str = "
@@ -45,7 +45,7 @@ async fn number(client: &Client, query: &str) -> u64 {
 async fn a_new_row_wakes_one_consumer() {
     const CONSUMERS: u64 = 16;
     const MESSAGES: u64 = 100;
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let client = administrator(&server).await;
     client.batch_execute(LOG_CLAIMS).await.unwrap();
@@ -64,21 +64,23 @@ async fn a_new_row_wakes_one_consumer() {
     let producer = Producer::open(&queue, 1).await.unwrap();
     for _ in 0..MESSAGES {
         assert_eq!(producer.publish(Message::new("x")).await.unwrap().await, Outcome::Acknowledged);
-        timeout(PATIENCE, receipts.recv()).await.unwrap().unwrap().unwrap();
+        in_time("a message", receipts.recv()).await.unwrap().unwrap();
     }
 
     // One claim follows the notification, and one goes with the acknowledgement. Each consumer also looks once a second.
     let claims = number(&client, "SELECT count(*) FROM claims").await;
     assert!(claims <= 2 * MESSAGES + (CONSUMERS + 1) * (started.elapsed().as_secs() + 3), "{claims} claims");
     let listeners = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'LISTEN%'";
-    let taken_over = async { while number(&client, listeners).await != 1 {} };
-    timeout(PATIENCE, taken_over).await.expect("another consumer listens after the first has left");
+    until("another consumer listens after the first has left", async || {
+        number(&client, listeners).await == 1
+    })
+    .await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn claims_skip_dead_rows_but_no_row_that_commits_late() {
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let (client, slow) = (administrator(&server).await, administrator(&server).await);
     client.batch_execute(LOG_CLAIMS).await.unwrap();
@@ -87,22 +89,18 @@ async fn claims_skip_dead_rows_but_no_row_that_commits_late() {
     client.batch_execute("DELETE FROM t").await.unwrap();
     let mut subscriber = queue.subscriber(options(1)).await.unwrap();
     let mut expect = async |payload: &str| {
-        let delivery = timeout(PATIENCE, subscriber.recv()).await.expect(payload).unwrap();
+        let delivery = in_time(payload, subscriber.recv()).await.unwrap();
         assert_eq!(delivery.message().payload, payload);
         delivery.ack().await.unwrap();
     };
 
     let pages = "SELECT max(pages) FROM (SELECT pages FROM claims ORDER BY number DESC LIMIT 3) latest";
-    let skipped = async {
-        loop {
-            insert(&client, "new", 1).await;
-            expect("new").await;
-            if number(&client, pages).await < 30 {
-                break;
-            }
-        }
-    };
-    timeout(PATIENCE, skipped).await.expect("claims begin behind the dead rows");
+    until("claims begin behind the dead rows", async || {
+        insert(&client, "new", 1).await;
+        expect("new").await;
+        number(&client, pages).await < 30
+    })
+    .await;
 
     slow.batch_execute("BEGIN").await.unwrap();
     insert(&slow, "late", 1).await;
@@ -125,7 +123,7 @@ async fn claims_skip_dead_rows_but_no_row_that_commits_late() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn claims_skip_no_number_that_a_session_has_cached() {
-    let server = server("postgres", Durability::ProcessCrash).await;
+    let server = server_with_quick_logins().await;
     let queue = open::<Postgres>(server.address(), &json!({ "table": "t" })).await.unwrap();
     let (low, high) = (administrator(&server).await, administrator(&server).await);
     low.batch_execute("ALTER TABLE t ALTER seq SET CACHE 1000000").await.unwrap();
@@ -135,7 +133,7 @@ async fn claims_skip_no_number_that_a_session_has_cached() {
         insert(&low, "low", 1).await;
         insert(&high, "high", 1).await;
         for payload in ["low", "high"] {
-            let delivery = timeout(PATIENCE, subscriber.recv()).await.unwrap().unwrap();
+            let delivery = in_time("a message", subscriber.recv()).await.unwrap();
             assert_eq!(delivery.message().payload, payload);
             delivery.ack().await.unwrap();
         }
