@@ -22,9 +22,8 @@ mod repeats;
 mod retention;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -38,21 +37,16 @@ use queuebench_pipeline::grpc::proto::ingest_service_client::IngestServiceClient
 use queuebench_pipeline::processor::{Prefix, Processing, ProcessingError};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::{Running, Server, StartOptions, start};
+use queuebench_waiting::{DEADLINE, in_time, until};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 
-/// No single step takes this long unless it hangs: longer than a broker waits before it delivers again.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The most that a processor accepts.
+const PUBLISH_TIMEOUT_MS: u64 = 60_000;
 
 /// A broker of this test's own, since the pipeline's names are fixed.
 async fn broker(backend: Server) -> Running {
-    let options = StartOptions {
-        external: None,
-        // A busy machine gives a broker little time to start.
-        time_limit: Duration::from_secs(240),
-        ..StartOptions::from_env(backend)
-    };
+    let options = StartOptions { external: None, time_limit: DEADLINE, ..StartOptions::from_env(backend) };
     start(backend, options).await.unwrap()
 }
 
@@ -100,11 +94,16 @@ struct Subject {
 impl Subject {
     async fn start(environment: &[(&str, &str)], open_gate: bool) -> Self {
         let mut settings = Settings::load(None, &Env::from_pairs(environment)).unwrap();
-        // Deadlines that a busy test machine keeps.
-        settings.gateway.ingest.timeout_ms = 30_000;
-        settings.ingest.processor.timeout_ms = 25_000;
-        settings.grpc.processor.timeout_ms = 25_000;
-        settings.processor.publish_timeout_ms = 20_000;
+        for upstream in [
+            &mut settings.gateway.ingest,
+            &mut settings.gateway.processor,
+            &mut settings.ingest.processor,
+            &mut settings.grpc.processor,
+        ] {
+            upstream.timeout_ms = DEADLINE.as_secs() * 1_000;
+            upstream.connect_timeout_ms = upstream.timeout_ms;
+        }
+        settings.processor.publish_timeout_ms = PUBLISH_TIMEOUT_MS;
         // A small prefetch, so that most messages wait in the broker.
         (settings.processor.workers, settings.processor.batch, settings.processor.prefetch) = (2, 1, 8);
         let (sender, processed) = watch::channel(Vec::new());
@@ -116,7 +115,7 @@ impl Subject {
     }
 
     async fn send(&self, request: http::Request<Full<Bytes>>) -> (u16, serde_json::Value) {
-        let answer = tokio::time::timeout(STEP_TIMEOUT, self.http.request(request)).await.unwrap().unwrap();
+        let answer = in_time("an answer", self.http.request(request)).await.unwrap();
         let status = answer.status().as_u16();
         let body = answer.into_body().collect().await.unwrap().to_bytes();
         (status, serde_json::from_slice(&body).unwrap_or_else(|_| panic!("{status} {body:?}")))
@@ -144,29 +143,21 @@ impl Subject {
     async fn until_processed(&self, at_least: usize) {
         let mut processed = self.processed.clone();
         let enough = processed.wait_for(|ids| ids.len() >= at_least);
-        tokio::time::timeout(STEP_TIMEOUT, enough).await.expect("processed in time").unwrap();
-    }
-
-    async fn until_a_dead_letter(&self) {
-        let until = Instant::now() + STEP_TIMEOUT;
-        while self.pipeline.processor.dead_letters().is_empty() {
-            assert!(Instant::now() < until, "no dead letter");
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        in_time("enough are processed", enough).await.unwrap();
     }
 
     /// Asks for statistics until nothing is left in the queue and so many are counted.
     async fn until_empty(&self, at_least: usize) -> serde_json::Value {
-        let until = Instant::now() + STEP_TIMEOUT;
-        loop {
+        until("an empty queue", async || {
             let stats = self.stats().await;
             let counted = stats["pool"]["ProcessedCount"].as_u64().unwrap();
             if stats["queue"]["CurrentSize"] == 0 && counted >= at_least as u64 {
-                return stats;
+                Ok(stats)
+            } else {
+                Err(stats)
             }
-            assert!(Instant::now() < until, "still in the queue: {stats}");
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        })
+        .await
     }
 
     fn ids(&self) -> BTreeSet<String> {
@@ -174,16 +165,7 @@ impl Subject {
     }
 
     async fn shutdown(&self) {
-        self.pipeline.shutdown(STEP_TIMEOUT).await.unwrap();
-    }
-}
-
-/// Waits until the address refuses connections.
-async fn until_refused(address: SocketAddr) {
-    let until = Instant::now() + STEP_TIMEOUT;
-    while TcpStream::connect(address).await.is_ok() {
-        assert!(Instant::now() < until, "still listening");
-        tokio::time::sleep(POLL_INTERVAL).await;
+        self.pipeline.shutdown(DEADLINE).await.unwrap();
     }
 }
 
@@ -210,7 +192,7 @@ async fn ten_posts_are_ten_messages(environment: &[(&str, &str)]) {
     let answer = subject.http.request(request.body(Full::new(poison.into())).unwrap()).await.unwrap();
     assert_eq!(answer.status(), 202);
     subject.until_processed(12).await;
-    subject.until_a_dead_letter().await;
+    until("a dead letter", async || !subject.pipeline.processor.dead_letters().is_empty()).await;
     subject.until_empty(11).await;
     let letters = subject.pipeline.processor.dead_letters();
     assert_eq!(letters.len(), 1, "{letters:?}");
@@ -229,7 +211,7 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
     first.until_processed(BEFORE).await;
     let processor = first.pipeline.processor.address();
     let release = async {
-        until_refused(processor).await;
+        until("the processor stops listening", async || TcpStream::connect(processor).await.is_err()).await;
         loop {
             first.gate.add_permits(1);
             tokio::time::sleep(PERMIT_INTERVAL).await;
@@ -253,17 +235,15 @@ async fn a_restart_midway_loses_nothing(environment: &[(&str, &str)]) {
 
 async fn two_processors_share_the_work(environment: &[(&str, &str)]) {
     let (one, two) = (Subject::start(environment, true).await, Subject::start(environment, true).await);
-    let (until, mut sent) = (Instant::now() + STEP_TIMEOUT, BTreeSet::new());
+    let mut sent = BTreeSet::new();
     // Post all messages through the first pipeline.
-    while one.ids().is_empty() || two.ids().is_empty() {
-        assert!(Instant::now() < until, "{} and {} processed", one.ids().len(), two.ids().len());
+    until("both have processed some", async || {
         sent.extend(one.post(20).await);
-    }
+        !one.ids().is_empty() && !two.ids().is_empty()
+    })
+    .await;
     let processed = || -> BTreeSet<String> { one.ids().union(&two.ids()).cloned().collect() };
-    while !sent.is_subset(&processed()) {
-        assert!(Instant::now() < until, "not all of {} were processed", sent.len());
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    until("all are processed", async || sent.is_subset(&processed())).await;
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -303,8 +283,8 @@ async fn the_pipeline_keeps_its_guarantees_over_every_durable_queue() {
         two_processors_share_the_work(&environment).await;
     }
     retention::kafka_deletes_only_what_is_processed(kafka.address()).await;
-    nats.stop(Duration::from_secs(20)).await.unwrap();
-    kafka.stop(Duration::from_secs(20)).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
+    kafka.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,13 +16,12 @@ use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_pipeline::processor::{self, Processing, ProcessingError, Processor};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::{Needs, Running, Server, StartOptions, Via, start};
+use queuebench_waiting::{DEADLINE, until};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-use super::{POLL_INTERVAL, STEP_TIMEOUT};
 
 /// `QUEUE_TYPE`, the children, and the strategy.
 pub(crate) type QueueKind = (&'static str, &'static str, &'static str);
@@ -40,7 +39,7 @@ impl Broker {
             external: None,
             via: Via::Native,
             data_dir: Some(data.path().to_owned()),
-            time_limit: STEP_TIMEOUT * 4,
+            time_limit: DEADLINE,
             ..StartOptions::from_env(server)
         };
         let mut needs = Needs::default();
@@ -90,14 +89,6 @@ impl Processing for Counts {
     }
 }
 
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < STEP_TIMEOUT * 2, "not in time: {what}");
-        tokio::time::sleep(POLL_INTERVAL * 5).await;
-    }
-}
-
 type Http = Client<HttpConnector, Full<Bytes>>;
 
 /// The status and the body; `None` if the connection fails.
@@ -130,15 +121,15 @@ pub(crate) struct Processors {
 
 impl Processors {
     /// None runs yet. `name` is that of their stream, topic and group.
-    pub(crate) fn new(name: &str, queue: QueueKind, nats: &Broker, kafka: &Broker) -> Self {
+    pub(crate) fn new(name: &str, queue: QueueKind, nats: &Broker, kafka: Option<&Broker>) -> Self {
         let config = ProcessorConfig {
             server: ServerConfig::loopback(),
             nats_url: nats.nats_url(),
             nats_stream: name.to_owned(),
-            kafka_brokers: kafka.running.address().to_owned(),
+            kafka_brokers: kafka.map(|kafka| kafka.running.address().to_owned()).unwrap_or_default(),
             kafka_topic: name.to_owned(),
             kafka_consumer_group: name.to_owned(),
-            // On a busy machine a late answer must not count as a fault.
+            // A message for a broker that is down is refused only after this long.
             publish_timeout_ms: 8_000,
             ..ProcessorConfig::default()
         };
@@ -177,7 +168,7 @@ impl Processors {
 
     pub(crate) async fn stop_oldest(&mut self) {
         self.addresses.lock().remove(0);
-        self.all.remove(0).shutdown(STEP_TIMEOUT).await.unwrap();
+        self.all.remove(0).shutdown(DEADLINE).await.unwrap();
     }
 
     pub(crate) async fn stop(mut self) {
@@ -252,8 +243,9 @@ impl Processors {
         let http = self.http.clone();
         let stop = CancellationToken::new();
         let stopped = stop.clone();
+        let accepted = Arc::<Mutex<Vec<_>>>::default();
+        let noted = Arc::clone(&accepted);
         let sending = tokio::spawn(async move {
-            let mut accepted = Vec::new();
             for number in (0..).take_while(|_| !stopped.is_cancelled()) {
                 let id = format!("{prefix}-{number}");
                 let sent = Instant::now();
@@ -262,25 +254,31 @@ impl Processors {
                     .await
                     .is_some_and(|(status, _)| status == 202)
                 {
-                    accepted.push((id, sent));
+                    noted.lock().push((id, sent));
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            accepted
         });
-        Load { stop, sending }
+        Load { stop, sending, accepted }
     }
 }
 
 pub(crate) struct Load {
     stop: CancellationToken,
-    sending: JoinHandle<Vec<(String, Instant)>>,
+    sending: JoinHandle<()>,
+    accepted: Arc<Mutex<Vec<(String, Instant)>>>,
 }
 
 impl Load {
+    pub(crate) async fn until_more_are_accepted(&self, count: usize) {
+        let before = self.accepted.lock().len();
+        until("more of the load is accepted", async || self.accepted.lock().len() >= before + count).await;
+    }
+
     /// Returns the accepted ids, each with the time at which it was sent.
     pub(crate) async fn stop(self) -> Vec<(String, Instant)> {
         self.stop.cancel();
-        self.sending.await.unwrap()
+        self.sending.await.unwrap();
+        std::mem::take(&mut self.accepted.lock())
     }
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use queuebench_queue::Queue as _;
 use queuebench_queue::kafka::{Kafka, KafkaConfig};
 use queuebench_testcontainers::Server;
+use queuebench_waiting::until;
 
-use super::deployment::{Broker, Processors, QueueKind, message, until};
+use super::deployment::{Broker, Processors, QueueKind, message};
 
 const NAME: &str = "moved";
 const PROCESSORS: usize = 2;
@@ -38,7 +39,7 @@ async fn long_check_a_move_from_nats_to_kafka_loses_nothing_and_repeats_next_to_
     let _ = tracing_subscriber::fmt().with_test_writer().with_ansi(false).try_init();
     let nats = Broker::start(Server::Nats).await;
     let kafka = Broker::start(Server::Kafka).await;
-    let mut processors = Processors::new(NAME, START, &nats, &kafka);
+    let mut processors = Processors::new(NAME, START, &nats, Some(&kafka));
     for _ in 0..PROCESSORS {
         processors.add().await;
     }

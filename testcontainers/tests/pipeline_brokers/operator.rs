@@ -1,11 +1,12 @@
 //! What someone else does to the processors' stream or topic, with the brokers' own clients.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::Duration;
 
 use async_nats::jetstream::{self, Context, consumer, stream};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::Server;
+use queuebench_waiting::{DEADLINE, block_until, until};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -13,8 +14,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 
-use super::STEP_TIMEOUT;
-use super::deployment::{Broker, message, until};
+use super::deployment::{Broker, message};
 
 /// A stream or a topic, with what it takes to create it again.
 pub(crate) enum Operator {
@@ -32,7 +32,7 @@ fn admin(client: &ClientConfig) -> AdminClient<DefaultClientContext> {
 
 /// 0 if the topic does not exist.
 fn partitions_of(client: &ClientConfig, topic: &str) -> i32 {
-    let metadata = admin(client).inner().fetch_metadata(Some(topic), STEP_TIMEOUT).unwrap();
+    let metadata = admin(client).inner().fetch_metadata(Some(topic), DEADLINE).unwrap();
     metadata.topics()[0].partitions().len().try_into().unwrap()
 }
 
@@ -121,17 +121,18 @@ impl Operator {
         all.set_all_offsets(Offset::Beginning).unwrap();
         reader.assign(&all).unwrap();
 
-        let began = Instant::now();
         let mut ids = BTreeSet::new();
         let mut unread: BTreeSet<_> = (0..*partitions).collect();
-        while !unread.is_empty() {
-            assert!(began.elapsed() < STEP_TIMEOUT, "not read: {unread:?}");
-            match reader.poll(STEP_TIMEOUT / 60) {
-                Some(Ok(record)) => _ = ids.insert(DataMessage::parse(record.payload().unwrap()).unwrap().id),
-                Some(Err(KafkaError::PartitionEOF(partition))) => _ = unread.remove(&partition),
-                _ => {}
+        block_until("every partition is read to its end", || {
+            while let Some(polled) = reader.poll(Duration::ZERO) {
+                match polled {
+                    Ok(record) => _ = ids.insert(DataMessage::parse(record.payload().unwrap()).unwrap().id),
+                    Err(KafkaError::PartitionEOF(partition)) => _ = unread.remove(&partition),
+                    Err(_) => {}
+                }
             }
-        }
+            unread.is_empty()
+        });
         Some(ids)
     }
 }

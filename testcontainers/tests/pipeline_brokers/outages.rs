@@ -4,7 +4,7 @@
 //! messages, and what it takes is processed. After the outage all serve again, without a restart.
 
 use std::hash::{BuildHasher as _, DefaultHasher, Hash as _, Hasher as _, RandomState};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use queuebench_testcontainers::Server;
 
@@ -64,11 +64,12 @@ async fn kill(processors: &mut Processors, broker: &Broker, loses_data: bool) {
 /// What waited in the queue is lost with it, unless a composite has a copy. All that the new queue takes is processed.
 async fn delete_under_load(processors: &mut Processors, operator: &Operator) {
     let load = processors.load();
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    load.until_more_are_accepted(20).await;
     operator.delete().await;
     let deleted = Instant::now();
     // The load goes on while the processors notice the loss and create the queue.
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    operator.until_created().await;
+    load.until_more_are_accepted(100).await;
     let accepted = load.stop().await;
     operator.until_created().await;
 
@@ -106,11 +107,12 @@ async fn suffer(seed: u64, queues: &[QueueKind], fixed: &[Outage], drawn: usize)
     let mut draws = Draws(DefaultHasher::new());
     seed.hash(&mut draws.0);
     let nats = Broker::start(Server::Nats).await;
-    let kafka = Broker::start(Server::Kafka).await;
+    let needs_kafka = queues.iter().any(|(_, children, _)| children.contains("kafka"));
+    let kafka = if needs_kafka { Some(Broker::start(Server::Kafka).await) } else { None };
     for (number, &queue) in queues.iter().enumerate() {
         let (queue_type, children, strategy) = queue;
         let name = format!("queue{number}");
-        let mut processors = Processors::new(&name, queue, &nats, &kafka);
+        let mut processors = Processors::new(&name, queue, &nats, kafka.as_ref());
         // One processor could not show that a composite's copies are processed once.
         let count = if queue_type == "composite" { 2 + draws.below(2) } else { 1 + draws.below(3) };
         for _ in 0..count {
@@ -122,7 +124,8 @@ async fn suffer(seed: u64, queues: &[QueueKind], fixed: &[Outage], drawn: usize)
         assert!(counts.values().all(|count| *count == 1), "{children}, {strategy}: {counts:?}");
 
         let durable = children.split(',').filter(|child| *child != "memory");
-        let brokers: Vec<_> = durable.map(|child| if child == "nats" { &nats } else { &kafka }).collect();
+        let brokers: Vec<_> =
+            durable.map(|child| if child == "nats" { &nats } else { kafka.as_ref().unwrap() }).collect();
         let mut outages: Vec<_> = fixed.iter().map(|outage| (*outage, brokers[0])).collect();
         for _ in 0..drawn {
             outages.push((OUTAGES[draws.below(OUTAGES.len())], brokers[draws.below(brokers.len())]));
@@ -149,11 +152,18 @@ async fn suffer(seed: u64, queues: &[QueueKind], fixed: &[Outage], drawn: usize)
     }
 }
 
+const LOSSES_OF_NATS: [Outage; 3] = [Outage::DeleteUnseen, Outage::Delete, Outage::KillAndEmpty];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
+async fn processors_come_back_from_outages() {
+    suffer(1, &[QUEUES[0], QUEUES[5]], &LOSSES_OF_NATS, 0).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS and Kafka"]
-async fn processors_come_back_from_outages() {
-    suffer(1, &[QUEUES[0], QUEUES[2]], &[Outage::DeleteUnseen, Outage::Delete, Outage::KillAndEmpty], 0)
-        .await;
+async fn long_check_kafka_stands_in_during_the_outages_of_nats() {
+    suffer(1, &[QUEUES[2]], &LOSSES_OF_NATS, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

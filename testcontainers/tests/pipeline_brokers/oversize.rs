@@ -12,14 +12,15 @@ use queuebench_pipeline::wire::DataMessage;
 use queuebench_queue::kafka::{Kafka, KafkaConfig};
 use queuebench_queue::{Acknowledge, Delivery, Queue, SubscribeOptions, Subscriber};
 use queuebench_testcontainers::Server;
+use queuebench_waiting::{DEADLINE, until};
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 
-use super::STEP_TIMEOUT;
-use super::deployment::{Broker, Counts, post, until};
+use super::PUBLISH_TIMEOUT_MS;
+use super::deployment::{Broker, Counts, post};
 
 /// Fails the messages whose id begins with `bad`, and counts the others.
 struct Picky(Counts);
@@ -49,7 +50,7 @@ fn config(name: &str, providers: &str, nats: &Broker) -> ProcessorConfig {
         kafka_topic: name.to_owned(),
         kafka_partitions: 1,
         kafka_consumer_group: name.to_owned(),
-        publish_timeout_ms: 40_000,
+        publish_timeout_ms: PUBLISH_TIMEOUT_MS,
         ..ProcessorConfig::default()
     }
 }
@@ -152,7 +153,7 @@ async fn a_message_that_nats_can_never_take_holds_nobody_up() {
     limit_stream(&js, "large", 10_000).await;
     until("a refusal", async || subject.send("over", 20_000).await == 413).await;
     // A shutdown reports the standby copies that the memory queue still holds.
-    let _ = subject.processor.shutdown(STEP_TIMEOUT).await;
+    let _ = subject.processor.shutdown(DEADLINE).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,7 +170,7 @@ async fn a_message_that_only_the_broker_refuses_opens_no_breaker() {
     }
     assert_eq!(subject.metric("queue_breaker_opened_total").await, "0");
     assert_eq!(subject.send("small", 10).await, 202);
-    let _ = subject.processor.shutdown(STEP_TIMEOUT).await;
+    let _ = subject.processor.shutdown(DEADLINE).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -188,7 +189,7 @@ async fn long_check_a_message_that_kafka_can_never_take_holds_nobody_up() {
     until("a refusal", async || both.send("over", 200_000).await == 413).await;
     assert_eq!(both.send("small", 10).await, 202);
     assert_eq!(both.metric("queue_breaker_opened_total").await, "0");
-    both.processor.shutdown(STEP_TIMEOUT).await.unwrap();
+    both.processor.shutdown(DEADLINE).await.unwrap();
 
     let first = start("alone", "kafka").await;
     limit_topic(&kafka, "alone-dead-letters", "100000").await;
@@ -197,7 +198,7 @@ async fn long_check_a_message_that_kafka_can_never_take_holds_nobody_up() {
     let ids: Vec<_> = (0..160).map(|number| format!("m{number}")).collect();
     assert_eq!(join_all(ids.iter().map(|id| first.send(id, 30_000))).await, [202; 160]);
     first.until_settled(1).await;
-    first.processor.shutdown(STEP_TIMEOUT).await.unwrap();
+    first.processor.shutdown(DEADLINE).await.unwrap();
     let once = ids.iter().map(|id| (id.clone(), 1)).collect();
     assert_eq!(*first.counts.0.lock(), once);
 
@@ -205,7 +206,7 @@ async fn long_check_a_message_that_kafka_can_never_take_holds_nobody_up() {
     assert_eq!(second.send("last", 10).await, 202);
     until("the last message", async || second.counts.0.lock().contains_key("last")).await;
     assert_eq!(second.counts.0.lock().len(), 1, "a restart processes nothing again");
-    second.processor.shutdown(STEP_TIMEOUT).await.unwrap();
+    second.processor.shutdown(DEADLINE).await.unwrap();
 
     let config =
         KafkaConfig { partitions: 1, ..KafkaConfig::new(kafka.running.address(), "alone-dead-letters") };

@@ -11,10 +11,12 @@ use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_pipeline::processor::{self, Processing, ProcessingError};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::Server;
+use queuebench_waiting::{DEADLINE, until};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-use super::deployment::{Broker, post, until};
-use super::{Gated, POISON, POLL_INTERVAL, STEP_TIMEOUT, until_refused};
+use super::deployment::{Broker, post};
+use super::{Gated, POISON, PUBLISH_TIMEOUT_MS};
 
 /// Notes each payload that has passed the gate.
 struct Noting {
@@ -63,7 +65,7 @@ async fn send_one_id_across_a_restart(nats: &Broker, queue_type: &str) {
         workers: 1,
         batch: 1,
         prefetch: 1,
-        publish_timeout_ms: 20_000,
+        publish_timeout_ms: PUBLISH_TIMEOUT_MS,
         ..ProcessorConfig::default()
     };
     let payloads = Arc::<Mutex<Vec<Vec<u8>>>>::default();
@@ -84,12 +86,14 @@ async fn send_one_id_across_a_restart(nats: &Broker, queue_type: &str) {
         send(first.address(), payload).await;
     }
     let release = async {
-        until_refused(first.address()).await;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        until("the processor stops listening", async || TcpStream::connect(first.address()).await.is_err())
+            .await;
+        // Aim for the time when it takes no more from the queue. The result is the same whenever the gate opens.
+        tokio::time::sleep(Duration::from_millis(20)).await;
         gate.add_permits(backlog.len());
     };
     // A shutdown reports the standby copies that the memory queue still holds. They are no loss.
-    let _ = tokio::join!(first.shutdown(STEP_TIMEOUT), release);
+    let _ = tokio::join!(first.shutdown(DEADLINE), release);
 
     let second = start(Arc::new(Semaphore::new(Semaphore::MAX_PERMITS))).await;
     for _ in 0..2 {
@@ -97,7 +101,7 @@ async fn send_one_id_across_a_restart(nats: &Broker, queue_type: &str) {
     }
     let mut sent = [&backlog[..], &[POISON; 2]].concat();
     until("every message is processed", async || payloads.lock().len() >= sent.len()).await;
-    let _ = second.shutdown(STEP_TIMEOUT).await;
+    let _ = second.shutdown(DEADLINE).await;
     let mut processed = payloads.lock().clone();
     processed.sort();
     sent.sort();

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use queuebench_queue::kafka::{KafkaConfig, Retention, keep_unprocessed};
+use queuebench_waiting::{DEADLINE, until};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-
-use super::STEP_TIMEOUT;
-use super::deployment::until;
 
 const GROUP: &str = "readers";
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
@@ -71,6 +69,6 @@ pub(crate) async fn kafka_deletes_only_what_is_processed(brokers: &str) {
         position.add_partition_offset(topic, 0, Offset::Offset(committed)).unwrap();
         reader.commit(&position, CommitMode::Sync).unwrap();
         assert_eq!(keep(topic).await, Retention::UntilProcessed);
-        assert_eq!(reader.fetch_watermarks(topic, 0, STEP_TIMEOUT).unwrap(), (first_kept, 4), "{topic}");
+        assert_eq!(reader.fetch_watermarks(topic, 0, DEADLINE).unwrap(), (first_kept, 4), "{topic}");
     }
 }
