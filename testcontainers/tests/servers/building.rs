@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use queuebench_testcontainers::{Progress, Server, StartError, StartOptions, Via, start};
+use queuebench_waiting::{DEADLINE, in_time};
 
 use crate::common;
 
@@ -36,12 +37,20 @@ fn concurrent_builds_run_the_tool_once() {
         return runtime.block_on(async {
             let (steps, heard) = std::sync::mpsc::channel();
             let options = StartOptions {
-                progress: Progress::new(move |step| steps.send(step.to_owned()).unwrap()),
+                progress: Progress::new(move |step| {
+                    if step.contains("waiting for another build") {
+                        std::fs::write(std::env::var("CALLS").unwrap() + ".awaited", "").unwrap();
+                    }
+                    steps.send(step.to_owned()).unwrap();
+                }),
                 ..common::options(Via::Native)
             };
-            let (one, two) = tokio::join!(start(Server::Nats, options.clone()), start(Server::Nats, options));
+            let both = async {
+                tokio::join!(start(Server::Nats, options.clone()), start(Server::Nats, options.clone()))
+            };
+            let (one, two) = in_time("one builds while the other waits", Box::pin(both)).await;
             for nats in [one.unwrap(), two.unwrap()] {
-                nats.stop(common::STOP).await.unwrap();
+                nats.stop(DEADLINE).await.unwrap();
             }
             let steps: Vec<String> = heard.try_iter().collect();
             assert_eq!(steps.iter().filter(|step| step.starts_with("building nats-server")).count(), 1);
@@ -55,7 +64,7 @@ fn concurrent_builds_run_the_tool_once() {
     with_go(
         NAME,
         directory.path(),
-        "echo call >> $CALLS; sleep 0.3; cp $REAL_NATS $GOBIN/nats-server",
+        "echo call >> $CALLS; until [ -e $CALLS.awaited ]; do sleep 0.05; done; cp $REAL_NATS $GOBIN/nats-server",
         &real,
     );
     assert_eq!(std::fs::read_to_string(directory.path().join("calls")).unwrap(), "call\n");

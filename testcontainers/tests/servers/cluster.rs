@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use queuebench_testcontainers::{Cluster, Provisioner, Server, StartOptions, Via, start_cluster};
+use queuebench_waiting::{DEADLINE, until};
 
 use crate::common;
 use crate::death::{containers, networks};
 
-/// The cluster, or `None` if its provisioner is unavailable.
 async fn open(backend: Server, options: &StartOptions) -> Cluster {
     start_cluster(backend, 3, options).await.unwrap()
 }
@@ -19,6 +19,7 @@ async fn open(backend: Server, options: &StartOptions) -> Cluster {
 fn ask(method: &str, url: &str, body: &str) -> Option<String> {
     let (address, path) = url.strip_prefix("http://").and_then(|rest| rest.split_once('/')).unwrap();
     let mut stream = TcpStream::connect(address).ok()?;
+    // A member without a quorum may never answer, and the caller then asks another.
     stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     // In HTTP/1.0 a response has no chunks, and ends with its connection.
     let head = format!("{method} /{path} HTTP/1.0\r\nhost: {address}\r\ncontent-length: {}", body.len());
@@ -73,8 +74,7 @@ fn base64(letter: char) -> String {
 }
 
 async fn put_somewhere(cluster: &Cluster, members: &[usize], key: char) {
-    common::eventually("a write is done", async || members.iter().any(|member| put(cluster, *member, key)))
-        .await;
+    until("a write is done", async || members.iter().any(|member| put(cluster, *member, key))).await;
 }
 
 /// Waits until these members of a coordination cluster agree that exactly they are its members,
@@ -83,7 +83,7 @@ async fn agree(cluster: &Cluster, members: &[usize]) {
     if cluster.members()[0].backend() != Server::Cluster {
         return;
     }
-    common::eventually("they show the same members and partitions", async || {
+    until("they show the same members and partitions", async || {
         let address = |member: &usize| cluster.members()[*member].address();
         let views =
             members.iter().map(|member| ask("GET", &format!("http://{}/cluster", address(member)), ""));
@@ -119,21 +119,27 @@ async fn keeps_its_data(backend: Server, via: Via) {
     assert!(cluster.members().iter().all(|member| common::is_listening(member.direct_address())));
     assert!(cluster.members().iter().all(|member| !member.pids().is_empty()));
 
-    let leader = cluster.leader().await.expect("a started cluster has a leader");
+    put_somewhere(&cluster, &[0, 1, 2], 'a').await;
+    let leader = until("the cluster has a leader", async || cluster.leader().await).await;
     let others: Vec<_> = (0..3).filter(|member| *member != leader).collect();
-    assert!(put(&cluster, leader, 'a'));
+    until("the leader has the key", async || has_key(&cluster, leader, 'a', true) == Some(true)).await;
     agree(&cluster, &[0, 1, 2]).await;
 
     if cuttable {
         cluster.members()[leader].cut().await.unwrap();
         put_somewhere(&cluster, &others, 'b').await;
         // The isolated member serves local reads, but no request that needs a quorum.
-        assert_eq!(has_key(&cluster, leader, 'a', true), Some(true));
-        assert_eq!(has_key(&cluster, leader, 'b', true), Some(false));
+        for (key, is_there) in [('a', true), ('b', false)] {
+            assert_eq!(
+                until("a local read", async || has_key(&cluster, leader, key, true)).await,
+                is_there,
+                "{key}"
+            );
+        }
         assert_ne!(has_key(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");
         agree(&cluster, &others).await;
         cluster.members()[leader].heal().await.unwrap();
-        common::eventually("the one that was cut off caught up", async || {
+        until("the one that was cut off caught up", async || {
             has_key(&cluster, leader, 'b', false) == Some(true)
         })
         .await;
@@ -146,7 +152,7 @@ async fn keeps_its_data(backend: Server, via: Via) {
     put_somewhere(&cluster, &[leader, others[1]], 'c').await;
     cluster.members()[others[0]].restart().await.unwrap();
     assert!(common::is_listening(cluster.members()[others[0]].direct_address()));
-    common::eventually("the one that was killed caught up", async || {
+    until("the one that was killed caught up", async || {
         has_key(&cluster, others[0], 'c', true) == Some(true)
     })
     .await;
@@ -154,18 +160,18 @@ async fn keeps_its_data(backend: Server, via: Via) {
 
     let added = cluster.add().await.unwrap();
     assert_eq!((added, cluster.members().len()), (3, 4));
-    common::eventually("the new one has everything", async || {
+    until("the new one has everything", async || {
         ['a', 'b', 'c'].into_iter().all(|key| has_key(&cluster, added, key, true) == Some(true))
     })
     .await;
     agree(&cluster, &[0, 1, 2, 3]).await;
     let removed = cluster.members()[0].address().to_owned();
-    cluster.remove(0, common::STOP).await.unwrap();
+    cluster.remove(0, DEADLINE).await.unwrap();
     assert!(!common::is_listening(&removed));
     put_somewhere(&cluster, &[0, 1, 2], 'd').await;
     agree(&cluster, &[0, 1, 2]).await;
 
-    cluster.stop(common::STOP).await.unwrap();
+    cluster.stop(DEADLINE).await.unwrap();
     assert!(!cluster.members().iter().any(|member| common::is_listening(member.address())));
     drop(cluster);
     if via == Via::Docker {
@@ -212,7 +218,7 @@ async fn long_check_our_coordination_library_in_containers_keeps_its_data_whatev
 async fn a_queue_has_replicas_too() {
     let cluster = open(Server::Nats, &common::options(Via::Native)).await;
     assert_eq!(cluster.members().len(), 3);
-    cluster.stop(common::STOP).await.unwrap();
+    cluster.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -221,5 +227,5 @@ async fn a_server_that_is_alone_or_was_not_started_for_it_is_not_cut_off() {
     let cluster = open(Server::Kv, &common::options(Via::Native)).await;
     let error = cluster.members()[0].cut().await.unwrap_err();
     assert!(error.to_string().contains("no links"), "{error}");
-    cluster.stop(common::STOP).await.unwrap();
+    cluster.stop(DEADLINE).await.unwrap();
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_nats::jetstream;
 use queuebench_os::{inspect, process};
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
+use queuebench_waiting::DEADLINE;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -13,21 +14,19 @@ use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-pub(crate) const STOP: Duration = Duration::from_secs(20);
-const ANSWER: Duration = Duration::from_secs(20);
-
 pub(crate) async fn open(backend: Server, options: StartOptions) -> Running {
     start(backend, options).await.unwrap()
 }
 
 pub(crate) fn options(via: Via) -> StartOptions {
-    // A busy machine starts several servers at once.
-    StartOptions { via, time_limit: Duration::from_secs(240), ..StartOptions::default() }
+    StartOptions { via, time_limit: DEADLINE, ..StartOptions::default() }
 }
 
 pub(crate) async fn nats(address: &str) -> jetstream::Context {
     let client = async_nats::connect(address).await.unwrap();
-    jetstream::new(client)
+    let mut context = jetstream::new(client);
+    context.set_timeout(DEADLINE);
+    context
 }
 
 /// Publishes one message to a file stream and waits for the acknowledgement.
@@ -41,11 +40,7 @@ pub(crate) async fn nats_write(address: &str, payload: &str) {
         })
         .await
         .unwrap();
-    let ack = tokio::time::timeout(
-        ANSWER,
-        context.publish("kept.a", payload.to_owned().into_bytes().into()).await.unwrap(),
-    );
-    ack.await.unwrap().unwrap();
+    context.publish("kept.a", payload.to_owned().into_bytes().into()).await.unwrap().await.unwrap();
 }
 
 /// Everything in that stream.
@@ -72,14 +67,14 @@ pub(crate) async fn kafka_write(address: &str, payload: &str) {
     let admin: AdminClient<DefaultClientContext> = kafka(address).create().unwrap();
     let topic = NewTopic::new("kept", 1, TopicReplication::Fixed(1));
     let created =
-        admin.create_topics([&topic], &AdminOptions::new().operation_timeout(Some(ANSWER))).await.unwrap();
+        admin.create_topics([&topic], &AdminOptions::new().operation_timeout(Some(DEADLINE))).await.unwrap();
     match &created[0] {
         Ok(_) | Err((_, rdkafka::types::RDKafkaErrorCode::TopicAlreadyExists)) => {}
         Err((_, error)) => panic!("{error}"),
     }
     let producer: FutureProducer =
         kafka(address).set("acks", "all").set("message.max.bytes", "2000000").create().unwrap();
-    producer.send(FutureRecord::to("kept").key("k").payload(payload), ANSWER).await.unwrap();
+    producer.send(FutureRecord::to("kept").key("k").payload(payload), DEADLINE).await.unwrap();
 }
 
 /// Everything in that topic.
@@ -87,13 +82,13 @@ pub(crate) async fn kafka_read(address: &str) -> Vec<String> {
     let config = kafka(address);
     tokio::task::spawn_blocking(move || {
         let consumer: BaseConsumer = config.clone().set("group.id", "reader").create().unwrap();
-        let (low, high) = consumer.fetch_watermarks("kept", 0, ANSWER).unwrap();
+        let (low, high) = consumer.fetch_watermarks("kept", 0, DEADLINE).unwrap();
         let mut list = TopicPartitionList::new();
         list.add_partition_offset("kept", 0, Offset::Beginning).unwrap();
         consumer.assign(&list).unwrap();
         let mut payloads = Vec::new();
         for _ in low..high {
-            let message = consumer.poll(ANSWER).expect("a record").unwrap();
+            let message = consumer.poll(DEADLINE).expect("a record").unwrap();
             payloads.push(String::from_utf8(message.payload().unwrap().to_vec()).unwrap());
         }
         payloads
@@ -162,18 +157,18 @@ pub(crate) async fn survives_its_faults(running: &Running) {
     assert!(running.log_path().unwrap().metadata().unwrap().len() > 0);
 
     let pids = running.pids();
-    running.stop(STOP).await.unwrap();
+    running.stop(DEADLINE).await.unwrap();
     assert!(!is_listening(running.address()));
     assert!(!pids.iter().any(|&pid| is_alive(pid)));
-    running.stop(STOP).await.unwrap();
+    running.stop(DEADLINE).await.unwrap();
     running.restart().await.unwrap_err();
 }
 
-/// The program of a native nats-server here, obtained as usual; `None` if it is unavailable.
+/// The program of a native nats-server here, obtained as usual.
 pub(crate) async fn nats_program() -> std::path::PathBuf {
     let nats = open(Server::Nats, options(Via::Native)).await;
     let program = nats.facts().command[0].clone().into();
-    nats.stop(STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
     program
 }
 
@@ -182,15 +177,6 @@ pub(crate) fn script(path: &std::path::Path, text: &str) {
     use std::os::unix::fs::OpenOptionsExt;
     let file = std::fs::OpenOptions::new().create(true).write(true).truncate(true).mode(0o755).open(path);
     std::io::Write::write_all(&mut file.unwrap(), format!("#!/bin/sh\n{text}\n").as_bytes()).unwrap();
-}
-
-/// Waits until `condition` holds, at most a minute: far above what it takes, as a busy machine may be slow.
-pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !condition().await {
-        assert!(tokio::time::Instant::now() < deadline, "not within a minute: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Set in a process that [`again`] started.

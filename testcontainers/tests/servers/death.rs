@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartOptions, Via, sweep};
+use queuebench_waiting::{DEADLINE, until};
 use testcontainers::bollard::Docker;
 use testcontainers::bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder};
 
@@ -18,10 +18,8 @@ const REPORT: &str = "QUEUEBENCH_TEST_REPORT";
 async fn orphaned(test: &str, cache: &Path) -> (Vec<i32>, PathBuf) {
     let report = cache.join("report");
     let mut child = common::again(test).env(REPORT, &report).env("XDG_CACHE_HOME", cache).spawn().unwrap();
-    common::eventually("the server of the other process", async || {
-        report.exists() || child.try_wait().unwrap().is_some()
-    })
-    .await;
+    until("the server of the other process", async || report.exists() || child.try_wait().unwrap().is_some())
+        .await;
     child.kill().unwrap();
     let status = child.wait().unwrap();
     let text = std::fs::read_to_string(&report).unwrap_or_else(|_| panic!("it ended by itself: {status}"));
@@ -65,17 +63,14 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
             .status()
             .is_ok_and(|s| s.success())
         {
-            common::eventually("the kernel kills the server", async || {
-                !pids.iter().any(|&pid| common::is_alive(pid))
-            })
-            .await;
+            until("the kernel kills the server", async || !pids.iter().any(|&pid| common::is_alive(pid)))
+                .await;
         }
         assert!(directory.exists(), "another process swept the directory");
         let swept = sweep(&cache.path().join("queuebench")).await;
         assert!(swept.iter().any(|what| what.contains("killed")), "{swept:?}");
         assert!(!directory.exists());
-        common::eventually("no process is left", async || !pids.iter().any(|&pid| common::is_alive(pid)))
-            .await;
+        until("no process is left", async || !pids.iter().any(|&pid| common::is_alive(pid))).await;
         assert!(sweep(&cache.path().join("queuebench")).await.is_empty());
     });
 }
@@ -90,11 +85,11 @@ fn a_container_of_a_killed_parent_is_swept() {
     }
     runtime.block_on(async {
         let first = common::open(Server::Nats, common::options(Via::Docker)).await;
-        first.stop(common::STOP).await.unwrap();
+        first.stop(DEADLINE).await.unwrap();
         let cache = tempfile::tempdir().unwrap();
         let (pids, _) = orphaned(NAME, cache.path()).await;
         sweep(&cache.path().join("queuebench")).await;
-        common::eventually("the container is gone", async || containers("killed-container").await == 0).await;
+        until("the container is gone", async || containers("killed-container").await == 0).await;
         assert!(!pids.iter().any(|&pid| common::is_alive(pid)));
     });
 }
@@ -108,8 +103,7 @@ pub(crate) async fn containers(run: &str) -> usize {
         filters: Some([("label".to_owned(), vec![label])].into()),
         ..ListContainersOptions::default()
     };
-    let listed = tokio::time::timeout(Duration::from_secs(10), docker.list_containers(Some(options))).await;
-    listed.unwrap().unwrap().len()
+    docker.list_containers(Some(options)).await.unwrap().len()
 }
 
 /// How many networks of this run the engine has.

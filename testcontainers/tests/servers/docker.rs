@@ -1,10 +1,11 @@
 //! Servers in containers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_testcontainers::{
     ContainerNetwork, Provisioner, Server, StartError, StartOptions, Via, start,
 };
+use queuebench_waiting::{DEADLINE, in_time};
 
 use crate::common;
 use crate::death::containers;
@@ -27,27 +28,33 @@ async fn long_check_kafka_in_a_container_survives_its_faults_with_its_data() {
     common::survives_its_faults(&kafka).await;
 }
 
+async fn published_ports_stay_the_same_and_on_loopback(backend: Server) {
+    let options =
+        StartOptions { container_network: ContainerNetwork::Published, ..common::options(Via::Docker) };
+    let server = common::open(backend, options).await;
+    assert!(server.address().starts_with("127.0.0.1:") && server.is_published());
+    common::write(&server, "first").await;
+    server.restart().await.unwrap();
+    assert_eq!(common::read(&server).await, ["first"]);
+    server.stop(DEADLINE).await.unwrap();
+}
+
 #[tokio::test]
 #[ignore = "needs a container engine"]
-async fn published_ports_stay_the_same_and_on_loopback() {
-    for backend in Server::QUEUES {
-        let options =
-            StartOptions { container_network: ContainerNetwork::Published, ..common::options(Via::Docker) };
-        let server = common::open(backend, options).await;
-        assert!(server.address().starts_with("127.0.0.1:") && server.is_published());
-        common::write(&server, "first").await;
-        server.restart().await.unwrap();
-        assert_eq!(common::read(&server).await, ["first"]);
-        server.stop(common::STOP).await.unwrap();
-    }
+async fn the_published_ports_of_nats_stay_the_same_and_on_loopback() {
+    published_ports_stay_the_same_and_on_loopback(Server::Nats).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a container engine"]
+async fn long_check_the_published_ports_of_kafka_stay_the_same_and_on_loopback() {
+    published_ports_stay_the_same_and_on_loopback(Server::Kafka).await;
 }
 
 /// The error of a start that must fail, and that no container of it is left.
 async fn fails(backend: Server, label: &str, options: StartOptions) -> StartError {
     let options = StartOptions { run_label: label.to_owned(), via: Via::Docker, ..options };
-    let (started, limit) = (Instant::now(), options.time_limit + Duration::from_secs(30));
-    let error = start(backend, options).await.unwrap_err();
-    assert!(started.elapsed() < limit, "{:?}", started.elapsed());
+    let error = in_time("the start fails", Box::pin(start(backend, options))).await.unwrap_err();
     assert_eq!(containers(label).await, 0, "{error}");
     error
 }
@@ -56,7 +63,8 @@ async fn fails(backend: Server, label: &str, options: StartOptions) -> StartErro
 #[ignore = "needs a container engine"]
 async fn an_image_that_was_asked_for_and_is_not_there_is_an_error_also_with_auto() {
     // Nothing listens there, so the engine asks no public registry.
-    let image = "127.0.0.1:1/queuebench/absent:0".to_owned();
+    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let image = format!("{free}/queuebench/absent:0");
     let options = StartOptions { image: Some(image.clone()), ..common::options(Via::Docker) };
     let error = fails(Server::Nats, "absent-image", options.clone()).await;
     assert!(matches!(&error, StartError::Image { image: named, .. } if *named == image), "{error}");
@@ -70,7 +78,7 @@ async fn an_image_that_was_asked_for_and_is_not_there_is_an_error_also_with_auto
 async fn an_image_without_the_server_is_an_error_that_says_so() {
     let nats = common::open(Server::Nats, common::options(Via::Docker)).await;
     let image = nats.facts().image.clone();
-    nats.stop(common::STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
     let options = StartOptions { image, ..common::options(Via::Docker) };
     let error = fails(Server::Kafka, "wrong-image", options).await;
     assert!(matches!(error, StartError::Exited { provisioner: Provisioner::Docker, .. }), "{error}");

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartError, StartOptions, Via, start};
+use queuebench_waiting::until;
 use serde_json::{Value, json};
 
 use crate::common;
@@ -202,7 +203,7 @@ fn a_start_that_is_dropped_removes_its_container() {
         let mark = mark(std::os::unix::process::parent_id());
         tokio::select! {
             () = nats_fails() => panic!("the start ended by itself"),
-            () = common::eventually("the engine starts", async || std::fs::remove_file(&mark).is_ok()) => {}
+            () = until("the engine starts", async || std::fs::remove_file(&mark).is_ok()) => {}
         }
     };
     let Some(requests) = requests("a_start_that_is_dropped_removes_its_container", slow, client) else {

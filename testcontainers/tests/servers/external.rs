@@ -3,9 +3,11 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use queuebench_testcontainers::{
     Credentials, External, FaultError, Provisioner, Running, Server, StartError, StartOptions, Via, start,
 };
+use queuebench_waiting::{DEADLINE, in_time};
 use rcgen::{CertificateParams, KeyPair};
 
 use crate::common;
@@ -33,7 +35,7 @@ pub(crate) async fn is_used_and_left_running(owner: &Running, address: &str) {
     {
         assert!(matches!(refused, Err(FaultError::External { .. })), "{refused:?}");
     }
-    external.stop(common::STOP).await.unwrap();
+    external.stop(DEADLINE).await.unwrap();
     drop(external);
     assert!(common::is_listening(owner.address()));
 }
@@ -45,21 +47,22 @@ async fn an_external_nats_is_used_and_left_running() {
     let address = nats.address().to_owned();
     is_used_and_left_running(&nats, &address).await;
     is_used_and_left_running(&nats, &format!("nats://{address}")).await;
-    nats.stop(common::STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
 #[ignore = "needs a calm machine"]
 async fn timed_an_address_where_nobody_answers_is_an_error_in_time() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    for backend in Server::ALL {
+    let fails_in_time = async |backend| {
         let options = StartOptions { time_limit: Duration::from_secs(1), ..at(External::at(&free)) };
         let started = Instant::now();
         let error = start(backend, options).await.unwrap_err();
         assert!(matches!(error, StartError::Unreachable { .. }), "{error}");
         assert!(error.to_string().contains(&free), "{error}");
         assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
-    }
+    };
+    join_all(Server::ALL.map(&fails_in_time)).await;
 }
 
 /// A nats-server started without this crate.
@@ -115,8 +118,8 @@ async fn an_external_server_needs_valid_credentials() {
     let external = start(Server::Nats, at(with("right"))).await.unwrap();
     assert_eq!(external.external_access().unwrap().credentials.password.as_deref(), Some("right"));
     // At once, though there is time for more attempts.
-    let refused = tokio::time::timeout(Duration::from_secs(20), start(Server::Nats, at(with("wrong"))));
-    let error = refused.await.unwrap().unwrap_err();
+    let refused = start(Server::Nats, StartOptions { time_limit: DEADLINE * 2, ..at(with("wrong")) });
+    let error = in_time("the refusal", Box::pin(refused)).await.unwrap_err();
     assert!(error.to_string().contains("the server refused the log-in"), "{error}");
     assert!(!error.to_string().contains("wrong"), "{error}");
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use queuebench_testcontainers::{
     Availability, Provisioner, Server, StartError, StartOptions, Via, start, survey,
 };
+use queuebench_waiting::DEADLINE;
 
 use crate::common;
 
@@ -43,7 +44,7 @@ async fn a_port_that_is_taken_meanwhile_is_replaced_unless_it_was_asked_for() {
     );
     let options = with_program(&program);
     let nats = start(Server::Nats, options.clone()).await.unwrap();
-    nats.stop(common::STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
 
     std::fs::remove_dir(&once).unwrap();
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -58,7 +59,7 @@ async fn timed_a_program_that_never_listens_is_given_up_in_time_and_killed() {
     let (program, pid_file) = (directory.path().join("idle"), directory.path().join("pid"));
     common::script(&program, &format!("echo I am idle\necho $$ > {}\nexec sleep 1000", pid_file.display()));
     let started = Instant::now();
-    let options = StartOptions { time_limit: Duration::from_secs(3), ..with_program(&program) };
+    let options = StartOptions { time_limit: Duration::from_secs(1), ..with_program(&program) };
     let error = start(Server::Nats, options).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
     let StartError::NotReady { provisioner: Provisioner::Native, tail, .. } = &error else {

@@ -1,8 +1,7 @@
 //! Servers with `cores` and `memory`.
 
-use std::time::Duration;
-
 use queuebench_testcontainers::{Needs, Running, Server, StartError, StartOptions, Via, start};
+use queuebench_waiting::{DEADLINE, in_time, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common;
@@ -35,18 +34,10 @@ async fn the_limits_outlast_a_restart_and_a_kill_at_the_limit_is_named() {
         let mut client = tokio::net::TcpStream::connect(redis.address()).await.unwrap();
         // It makes a value of 200 MB, and writes a copy of it.
         client.write_all(b"SETRANGE a 200000000 x\r\nBITOP NOT b a\r\nQUIT\r\n").await.unwrap();
-        let ending = async {
-            let _ = client.read_to_end(&mut Vec::new()).await;
-            loop {
-                match redis.take_endings().await.pop() {
-                    Some(ending) => return ending.how,
-                    None => tokio::time::sleep(Duration::from_millis(50)).await,
-                }
-            }
-        };
-        let how = tokio::time::timeout(Duration::from_secs(60), ending).await.unwrap();
+        let _ = in_time("the connection ends", client.read_to_end(&mut Vec::new())).await;
+        let how = until("the server has ended", async || redis.take_endings().await.pop()).await.how;
         assert!(how.ends_with("killed at its memory limit of 64 MiB"), "{via}: {how}");
-        redis.stop(common::STOP).await.unwrap();
+        redis.stop(DEADLINE).await.unwrap();
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Availability, Provisioner, Server, StartOptions, Via, survey};
+use queuebench_waiting::DEADLINE;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
@@ -22,7 +23,7 @@ async fn native_nats_survives_its_faults_with_its_data() {
 
 #[tokio::test]
 #[ignore = "needs Kafka"]
-async fn native_kafka_survives_its_faults_with_its_data() {
+async fn long_check_native_kafka_survives_its_faults_with_its_data() {
     let kafka = common::open(Server::Kafka, common::options(Via::Native)).await;
     assert!(kafka.version().starts_with("4."), "{}", kafka.version());
     common::survives_its_faults(&kafka).await;
@@ -39,7 +40,7 @@ async fn power_loss_and_a_mebibyte_reach_the_nats_server() {
         let config = &varz["jetstream"]["config"];
         assert_eq!(config["sync_always"].as_bool().unwrap_or(false), always, "{config}");
         common::write(&nats, &"x".repeat(1024 * 1024)).await;
-        nats.stop(common::STOP).await.unwrap();
+        nats.stop(DEADLINE).await.unwrap();
     }
 }
 
@@ -56,10 +57,10 @@ async fn a_data_directory_that_was_given_is_kept_and_used_again() {
     };
     let nats = common::open(Server::Nats, options.clone()).await;
     common::write(&nats, "before").await;
-    nats.stop(common::STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
     let nats = common::open(Server::Nats, options).await;
     assert_eq!(common::read(&nats).await, ["before"]);
-    nats.stop(common::STOP).await.unwrap();
+    nats.stop(DEADLINE).await.unwrap();
     let log = std::fs::read_to_string(logs.path().join("kept-one.log")).unwrap();
     assert_eq!(log.matches("Server is ready").count(), 2, "{log}");
 }
@@ -98,6 +99,8 @@ async fn a_survey_says_what_is_here_without_starting_it() {
 async fn power_loss_a_mebibyte_and_an_external_client_reach_the_kafka_broker() {
     let options = StartOptions { durability: Durability::PowerLoss, ..common::options(Via::Native) };
     let kafka = common::open(Server::Kafka, options).await;
+    assert!(kafka.version().starts_with("4."), "{}", kafka.version());
+    common::assert_listens_on_loopback(&kafka);
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", kafka.address()).create().unwrap();
     let described =
@@ -110,7 +113,7 @@ async fn power_loss_a_mebibyte_and_an_external_client_reach_the_kafka_broker() {
 
     let address = kafka.address().to_owned();
     crate::external::is_used_and_left_running(&kafka, &address).await;
-    kafka.stop(common::STOP).await.unwrap();
+    kafka.stop(DEADLINE).await.unwrap();
 }
 
 fn get(base: &str, path: &str) -> String {

@@ -5,8 +5,9 @@ use std::fs;
 use std::net::TcpListener;
 
 use queuebench_testcontainers::{Needs, Server, StartOptions, Via, start};
+use queuebench_waiting::DEADLINE;
 
-use crate::common::{STOP, assert_listens_on_loopback, options};
+use crate::common::{assert_listens_on_loopback, options};
 
 /// Starts a server with its file from `tests/production`, in which a listener and a folder stand for production.
 /// Returns the settings as they were read back.
@@ -28,7 +29,7 @@ async fn applied(name: &str, via: Via, more: &[&str]) -> Result<BTreeMap<String,
         start(kind, StartOptions { needs, ..options(via) }).await.map_err(|error| error.to_string())?;
     let applied = settings.read_back(&server).await.map(|applied| applied.values);
     assert_listens_on_loopback(&server);
-    server.stop(STOP).await.unwrap();
+    server.stop(DEADLINE).await.unwrap();
 
     listener.set_nonblocking(true).unwrap();
     assert!(listener.accept().is_err(), "{name} connected to production");

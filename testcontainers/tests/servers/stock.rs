@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use queuebench_testcontainers::{Needs, Running, Server, StartOptions, Via, start};
+use queuebench_waiting::DEADLINE;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
-use crate::common::{STOP, options};
+use crate::common::options;
 
 /// The first two columns of each row.
 async fn query(server: &Running, sql: &str) -> BTreeMap<String, String> {
@@ -38,7 +39,7 @@ async fn postgres_has_the_settings_of_initdb(via: Via) {
         ["cluster_name", "listen_addresses", "max_connections", "port", "unix_socket_directories"]
     );
     assert_eq!(ours["max_connections"], "77");
-    server.stop(STOP).await.unwrap();
+    server.stop(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -56,5 +57,5 @@ async fn long_check_stock_servers_start_in_containers() {
     let redis = start("redis".parse::<Server>().unwrap(), StartOptions { needs, ..options(Via::Docker) })
         .await
         .unwrap();
-    redis.stop(STOP).await.unwrap();
+    redis.stop(DEADLINE).await.unwrap();
 }

@@ -1,8 +1,9 @@
 //! The steps around a change of release.
 
 use queuebench_testcontainers::{Needs, Progress, Release, Server, StartOptions, Via, start};
+use queuebench_waiting::DEADLINE;
 
-use crate::common::{STOP, options};
+use crate::common::options;
 
 #[tokio::test]
 #[ignore = "needs two releases of Kafka"]
@@ -31,5 +32,5 @@ async fn long_check_the_last_step_of_kafka_raises_all_features() {
     }
     kafka.kill().await.unwrap();
     kafka.restart().await.unwrap();
-    kafka.stop(STOP).await.unwrap();
+    kafka.stop(DEADLINE).await.unwrap();
 }
