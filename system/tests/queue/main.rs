@@ -4,6 +4,9 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[cfg(feature = "nats")]
+#[path = "../common/idle_clock.rs"]
+mod idle_clock;
 mod memory;
 #[cfg(feature = "nats")]
 mod nats;

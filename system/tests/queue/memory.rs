@@ -1,12 +1,11 @@
 //! The in-process queue, and composites of it, against the conformance suite.
 
-use std::time::Duration;
-
 use queuebench_queue::composite::Strategy;
 use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
 use queuebench_queue::memory::FullPolicy;
 use queuebench_queue::message::Message;
 use queuebench_queue::{AnyQueue, CompositeConfig, Memory, MemoryConfig, QueueConfig, QueueError};
+use queuebench_waiting::DEADLINE;
 
 struct Memories(FullPolicy);
 
@@ -22,7 +21,7 @@ impl Factory for Memories {
                 FullPolicy::Reject => Full::Rejects,
                 FullPolicy::Wait => Full::Waits,
             },
-            ..Capabilities::plain(Duration::from_secs(5))
+            ..Capabilities::plain(DEADLINE)
         }
     }
 

@@ -11,13 +11,13 @@ mod server;
 mod sink;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::nats::{Nats, NatsConfig, NatsPublisher, NatsSubscriber};
 use queuebench_queue::{
     Acknowledge, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
+use queuebench_waiting::{DEADLINE, in_time};
 use server::Server;
 use sink::Sink;
 
@@ -50,8 +50,7 @@ async fn publish(publisher: &NatsPublisher, tokens: std::ops::Range<u64>) {
 async fn take(subscriber: &mut NatsSubscriber, count: usize) -> Vec<String> {
     let mut payloads = Vec::new();
     while payloads.len() < count {
-        let delivery =
-            tokio::time::timeout(Duration::from_secs(60), subscriber.recv()).await.unwrap().unwrap();
+        let delivery = in_time("a message", subscriber.recv()).await.unwrap();
         payloads.push(String::from_utf8(delivery.message().payload.to_vec()).unwrap());
         delivery.ack().await.unwrap();
     }
@@ -67,7 +66,7 @@ async fn what_is_acknowledged_arrives_in_order_with_all_its_parts() {
     full.headers = vec![("trace".into(), "a: b".into())];
     let _pending = publisher.publish(full.clone(), Token(0)).await.unwrap();
     publish(&publisher, 1..2_000).await;
-    assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     let outcomes = sink.all();
     assert_eq!(outcomes.len(), 2_000);
     assert!(outcomes.values().all(|outcome| *outcome == Outcome::Acknowledged));
@@ -80,18 +79,16 @@ async fn what_is_acknowledged_arrives_in_order_with_all_its_parts() {
     let payloads = take(&mut subscriber, 1_999).await;
     let expected: Vec<String> = (1..2_000).map(|n| format!("message {n}")).collect();
     assert_eq!(payloads, expected);
-    queue.close(Duration::from_secs(5)).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
     let statistics = queue.statistics();
     assert_eq!((statistics.accepted, statistics.acknowledged), (2_000, 2_000));
     assert_eq!((statistics.delivered, statistics.acked, statistics.nacked), (2_000, 2_000, 0));
     assert_eq!(statistics.reconnects, 0);
 }
 
-/// No busy machine takes this long. So a call that does has waited for one of the timeouts of [`patient`].
-const LONG_TIMEOUT: Duration = Duration::from_secs(60);
-
+/// A call that waits for one of these timeouts misses the test's deadline.
 fn patient(config: NatsConfig) -> NatsConfig {
-    let ms = 2 * 1_000 * LONG_TIMEOUT.as_secs();
+    let ms = 2 * 1_000 * DEADLINE.as_secs();
     NatsConfig {
         ack_timeout_ms: ms,
         connect_timeout_ms: ms,

@@ -1,16 +1,15 @@
 //! TLS and credentials.
 
-use std::time::{Duration, Instant};
-
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use nkeys::KeyPair as Nkey;
 use queuebench_queue::nats::{Nats, NatsAuth, NatsConfig, NatsTls, Secret};
 use queuebench_queue::{Publisher, Queue};
+use queuebench_waiting::{DEADLINE, in_time};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use crate::nats::server::Server;
-use crate::nats::{LONG_TIMEOUT, open_publisher, patient, publish};
+use crate::nats::{open_publisher, patient, publish};
 
 /// A key pair made for this test.
 const NKEY: &str = "UDZ76EEIFMZMJW62OJEXZC5Z4W3IFDVDKKUCLTTNYNG4IAD46IX3E6SP";
@@ -19,7 +18,7 @@ const NKEY_SEED: &str = "SUAISCQSNZFS4EDJGJMKNZDWL5QCOU3BC3IXDZOVYZ4X3QDAM5DWLX6
 async fn works(config: NatsConfig) {
     let (queue, _sink, publisher) = open_publisher(config).await;
     publish(&publisher, 0..10).await;
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(queue.statistics().acknowledged, 10);
 }
 
@@ -32,11 +31,13 @@ async fn a_password_is_needed_and_a_wrong_one_is_named_without_being_shown() {
         ..server.config("AUTH")
     };
     works(with("right")).await;
-    let begin = Instant::now();
-    let error = Nats::open(patient(with("wr0ng"))).await.unwrap_err().to_string();
+    let error = in_time("a wrong password is not tried again", Nats::open(patient(with("wr0ng"))))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("refused the log-in as user `bench`"), "{error}");
     assert!(!error.contains("wr0ng"), "{error}");
-    assert!(begin.elapsed() < LONG_TIMEOUT, "a wrong password must not be tried again");
+
     let error = Nats::open(server.config("AUTH")).await.unwrap_err().to_string();
     assert!(error.contains("refused the log-in as nobody"), "{error}");
     let shown = format!("{:?} {}", with("right"), serde_json::to_string(&with("right")).unwrap());
@@ -155,13 +156,13 @@ async fn tls_in_both_directions() {
             key_file: own.then(|| file("client.key")),
             handshake_first: false,
         }),
-        connect_timeout_ms: 2_000,
         ..server.config("TLS")
     };
     works(with("ca.pem", true)).await;
     let error = Nats::open(with("stranger.pem", true)).await.unwrap_err().to_string();
     assert!(error.contains("no TLS with") && error.contains("check `tls`"), "{error}");
-    assert!(Nats::open(with("ca.pem", false)).await.is_err(), "the server asks for a certificate");
+    let anonymous = NatsConfig { connect_timeout_ms: 2_000, ..with("ca.pem", false) };
+    assert!(Nats::open(anonymous).await.is_err(), "the server asks for a certificate");
     let half = NatsConfig {
         tls: Some(NatsTls { cert_file: Some(file("client.pem")), ..NatsTls::default() }),
         ..server.config("TLS")

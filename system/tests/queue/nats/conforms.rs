@@ -1,11 +1,11 @@
 //! The shared conformance suite on a real server.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use queuebench_queue::QueueError;
 use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements};
 use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention};
+use queuebench_waiting::DEADLINE;
 
 use crate::nats::server::Server;
 
@@ -28,18 +28,21 @@ impl Factory for Streams {
             full: if self.retention == NatsRetention::WorkQueue { Full::Rejects } else { Full::Never },
             groups: self.retention == NatsRetention::Limits,
             deduplicates: true,
-            ..Capabilities::plain(Duration::from_secs(10))
+            ..Capabilities::plain(DEADLINE)
         }
     }
 
     async fn open(&self, wanted: Requirements) -> Result<Nats, QueueError> {
-        let config = self.server.lock().unwrap().config(wanted.case);
+        let config = match wanted.case {
+            "broker_restart" => self.server.lock().unwrap().config_across_restarts(wanted.case),
+            case => self.server.lock().unwrap().config(case),
+        };
+        let waits_for_redelivery =
+            ["redelivery_after_crash", "broker_restart", "repeated_id"].contains(&wanted.case);
         Nats::open(NatsConfig {
             retention: self.retention,
             max_messages: wanted.capacity.map(|capacity| capacity as u64),
-            ack_wait_ms: 1_500,
-            ack_timeout_ms: 2_000,
-            ping_interval_ms: 500,
+            ack_wait_ms: if waits_for_redelivery { 1_500 } else { DEADLINE.as_secs() * 1_000 },
             ..config
         })
         .await

@@ -1,9 +1,8 @@
 //! Publishers that share more than one connection.
 
-use std::time::Duration;
-
 use queuebench_queue::nats::{Nats, NatsConfig};
 use queuebench_queue::{Outcome, Publisher, Queue};
+use queuebench_waiting::{DEADLINE, in_time};
 
 use crate::nats::server::Server;
 use crate::nats::sink::Sink;
@@ -16,7 +15,7 @@ use crate::nats::{options, publish, take};
 async fn publishers_share_connections_round_robin_and_get_their_own_outcomes() {
     const EACH: u64 = 400;
     let mut server = Server::start("");
-    let config = NatsConfig { connections: 2, max_in_flight: 32, ..server.config("SEVERAL") };
+    let config = NatsConfig { connections: 2, max_in_flight: 32, ..server.config_across_restarts("SEVERAL") };
     let queue = Nats::open(config).await.unwrap();
     let mut publishers = Vec::new();
     for _ in 0..3 {
@@ -32,11 +31,10 @@ async fn publishers_share_connections_round_robin_and_get_their_own_outcomes() {
             let first = number * EACH + half * EACH / 2;
             publish(publisher, first..first + EACH / 2)
         });
-        let sending = tokio::time::timeout(Duration::from_secs(60), futures_util::future::join_all(sending));
-        sending.await.expect("the window of a connection opens again");
+        in_time("the window of a connection opens again", futures_util::future::join_all(sending)).await;
     }
     for ((publisher, sink), number) in publishers.iter().zip(0..) {
-        assert_eq!(publisher.flush(Duration::from_secs(60)).await, 0);
+        assert_eq!(publisher.flush(DEADLINE).await, 0);
         let outcomes = sink.all();
         assert!(outcomes.keys().copied().eq(number * EACH..(number + 1) * EACH), "{:?}", outcomes.keys());
         assert!(outcomes.values().all(|outcome| *outcome == Outcome::Acknowledged), "{outcomes:?}");

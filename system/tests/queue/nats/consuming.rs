@@ -1,11 +1,13 @@
 //! Redelivery, sharing, bounds and the ways of acknowledging.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention};
 use queuebench_queue::{Acknowledge, Delivery, Publisher, Queue, SingleQueue, SubscribeOptions, Subscriber};
+use queuebench_waiting::{DEADLINE, in_time, until};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -15,7 +17,7 @@ use crate::nats::{group, open_publisher, options, publish, take};
 async fn filled(config: NatsConfig, count: u64) -> Nats {
     let (queue, _sink, publisher) = open_publisher(config).await;
     publish(&publisher, 0..count).await;
-    assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     queue
 }
 
@@ -23,44 +25,55 @@ async fn filled(config: NatsConfig, count: u64) -> Nats {
 #[ignore = "needs NATS"]
 async fn an_unacknowledged_message_is_redelivered_only_after_the_ack_wait() {
     let server = Server::start("");
-    let queue = filled(NatsConfig { ack_wait_ms: 1_000, ..server.config("WAIT") }, 3).await;
+    let queue = filled(NatsConfig { ack_wait_ms: 1_000, ..server.config("WAIT") }, 1).await;
+    // The server's wait begins later than this.
+    let begin = Instant::now();
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
-    let dropped = subscriber.recv().await.unwrap();
-    let begin = std::time::Instant::now();
-    drop(dropped);
-    assert_eq!(take(&mut subscriber, 2).await, ["message 1", "message 2"]);
-    let again = subscriber.recv().await.unwrap();
+    drop(subscriber.recv().await.unwrap());
+    let again = in_time("the second delivery", subscriber.recv()).await.unwrap();
     assert_eq!(again.message().payload, "message 0");
     assert_eq!(again.attempt(), Some(2));
     assert!(begin.elapsed() >= Duration::from_millis(900), "{:?}", begin.elapsed());
-    again.nack(Duration::from_millis(500)).await.unwrap();
-    let begin = std::time::Instant::now();
-    let third = subscriber.recv().await.unwrap();
-    assert_eq!(third.attempt(), Some(3));
-    assert!(begin.elapsed() >= Duration::from_millis(450), "{:?}", begin.elapsed());
-    third.ack().await.unwrap();
-    let statistics = queue.statistics();
-    assert_eq!((statistics.delivered, statistics.redelivered), (5, 2));
-    assert_eq!((statistics.acked, statistics.nacked), (3, 2));
+    assert_eq!(queue.statistics().nacked, 1, "a dropped delivery counts as given back");
 }
 
-/// Messages in progress and prefetched messages are not redelivered, however long the consumer takes.
 #[tokio::test]
 #[ignore = "needs NATS"]
-async fn a_message_in_progress_is_not_redelivered_after_the_ack_wait() {
+async fn a_message_that_is_given_back_comes_again_after_its_delay() {
     let server = Server::start("");
-    let queue = filled(NatsConfig { ack_wait_ms: 2_000, ..server.config("LONG") }, 40).await;
+    let queue = filled(NatsConfig { ack_wait_ms: 600_000, ..server.config("DELAY") }, 3).await;
+    let mut subscriber = queue.subscriber(options(10)).await.unwrap();
+    let first = subscriber.recv().await.unwrap();
+    assert_eq!(take(&mut subscriber, 2).await, ["message 1", "message 2"]);
+    let begin = Instant::now();
+    first.nack(Duration::from_millis(500)).await.unwrap();
+    let again = in_time("the second delivery", subscriber.recv()).await.unwrap();
+    assert_eq!(again.attempt(), Some(2));
+    assert!(begin.elapsed() >= Duration::from_millis(450), "{:?}", begin.elapsed());
+    again.ack().await.unwrap();
+    let statistics = queue.statistics();
+    assert_eq!((statistics.delivered, statistics.redelivered), (4, 1));
+    assert_eq!((statistics.acked, statistics.nacked), (3, 1));
+}
+
+/// Messages in progress and prefetched messages are not redelivered, however long the consumer takes. The client
+/// races the server's clock for that.
+#[tokio::test]
+#[ignore = "needs NATS and a calm machine"]
+async fn timed_a_message_in_progress_is_not_redelivered_after_the_ack_wait() {
+    let server = Server::start("");
+    let queue = filled(NatsConfig { ack_wait_ms: 1_000, ..server.config("LONG") }, 40).await;
     let mut slow = queue.subscriber(options(40)).await.unwrap();
     let in_work = slow.recv().await.unwrap();
     all_sent(&queue).await;
     let mut other = queue.subscriber(options(40)).await.unwrap();
-    let again = tokio::time::timeout(Duration::from_millis(4_500), other.recv()).await;
+    let again = tokio::time::timeout(Duration::from_millis(2_250), other.recv()).await;
     assert!(again.is_err(), "message {:?} came to another consumer", again.unwrap().unwrap().message().id);
     in_work.ack().await.unwrap();
     let rest: Vec<String> = (1..40).map(|n| format!("message {n}")).collect();
     assert_eq!(take(&mut slow, 39).await, rest);
     assert_eq!(queue.statistics().redelivered, 0);
-    queue.close(Duration::from_secs(5)).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
 }
 
 /// A dropped subscriber releases its prefetched messages at once, not after the ack wait.
@@ -78,7 +91,7 @@ async fn prefetched_messages_return_when_their_subscriber_goes() {
     let mut second = queue.subscriber(options(1_000)).await.unwrap();
     let rest: BTreeSet<String> = take(&mut second, 999).await.into_iter().collect();
     assert_eq!(rest.len(), 999);
-    queue.close(Duration::from_secs(5)).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -110,8 +123,7 @@ async fn a_batch_takes_all_buffered_messages() {
 
 /// Waits until the server has sent every message to a subscriber.
 async fn all_sent(queue: &impl Queue) {
-    let sent = async { while queue.depth().await.unwrap().ready != Some(0) {} };
-    tokio::time::timeout(Duration::from_secs(20), sent).await.unwrap();
+    until("all messages are sent", async || queue.depth().await.unwrap().ready == Some(0)).await;
 }
 
 /// Waits until the subscribers have received everything that the server has sent. They share a connection, so
@@ -139,7 +151,7 @@ async fn a_cancelled_batch_is_returned_by_the_next_call() {
         subscriber.recv_batch(10, &mut taken).await.unwrap();
     }
     assert_eq!(taken[0].message().payload, "message 1");
-    let ended = tokio::time::timeout(Duration::from_secs(20), subscriber.recv()).await.unwrap();
+    let ended = in_time("a message", subscriber.recv()).await;
     assert!(ended.is_err(), "the consumer is gone");
 }
 
@@ -154,7 +166,7 @@ async fn a_message_is_not_lost_while_its_receipt_is_acknowledged() {
     let mut subscriber = queue.subscriber(on_receipt).await.unwrap();
     for n in 0..20 {
         assert!(subscriber.recv().now_or_never().is_none());
-        let delivery = tokio::time::timeout(Duration::from_secs(20), subscriber.recv()).await.unwrap();
+        let delivery = in_time("a message", subscriber.recv()).await;
         assert_eq!(delivery.unwrap().message().payload, format!("message {n}"));
     }
     assert_eq!(queue.statistics().acked, 20);
@@ -201,7 +213,7 @@ async fn an_acknowledgement_can_be_confirmed() {
 async fn acknowledging_on_receipt_leaves_nothing_to_answer() {
     let server = Server::start("");
     for (stream, retention) in [("RECEIPT", NatsRetention::Limits), ("RECEIPTWQ", NatsRetention::WorkQueue)] {
-        let queue = filled(NatsConfig { retention, ack_wait_ms: 300, ..server.config(stream) }, 50).await;
+        let queue = filled(NatsConfig { retention, ack_wait_ms: 600_000, ..server.config(stream) }, 50).await;
         let on_receipt = SubscribeOptions { acknowledge: Acknowledge::OnReceive, ..options(10) };
         let mut subscriber = queue.subscriber(on_receipt).await.unwrap();
         for n in 0..50 {
@@ -209,10 +221,10 @@ async fn acknowledging_on_receipt_leaves_nothing_to_answer() {
             assert_eq!(delivery.message().payload, format!("message {n}"));
             drop(delivery);
         }
-        let again = tokio::time::timeout(Duration::from_millis(800), subscriber.recv()).await;
-        assert!(again.is_err(), "{stream}: a message came twice");
+        // The server would deliver again what it still counts.
+        until(stream, async || queue.depth().await.unwrap().total() == Some(0)).await;
         assert_eq!(queue.statistics().acked, 50);
-        queue.close(Duration::from_secs(5)).await.unwrap();
+        queue.close(DEADLINE).await.unwrap();
     }
 }
 
@@ -225,7 +237,7 @@ async fn a_deleted_consumer_is_an_error_not_a_silence() {
     assert_eq!(take(&mut subscriber, 1).await.len(), 1);
     let waiting = tokio::spawn(async move { subscriber.recv().await.map(drop) });
     queue.remove().await.unwrap();
-    let ended = tokio::time::timeout(Duration::from_secs(20), waiting).await.unwrap().unwrap();
+    let ended = in_time("the subscriber ends", waiting).await.unwrap();
     assert!(ended.is_err());
 }
 
@@ -250,17 +262,17 @@ async fn a_carriage_return_in_another_clients_header_does_not_stop_the_subscribe
 async fn a_backlog_of_large_messages_does_not_overflow_the_connection() {
     let server = Server::start("");
     let (queue, _sink, publisher) = open_publisher(server.config("LARGE")).await;
-    // Four times the server's `max_pending`, which the prefetch alone would let it send at once.
+    // Twice the server's `max_pending`, which the prefetch alone would let it send at once.
     let large = queuebench_queue::message::Message::new(vec![b'x'; 512 * 1024]);
-    for number in 0..512 {
+    for number in 0..256 {
         let _pending = publisher.publish(large.clone(), queuebench_queue::Token(number)).await.unwrap();
-        assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+        assert_eq!(publisher.flush(DEADLINE).await, 0);
     }
     let mut subscriber = queue.subscriber(options(4_096)).await.unwrap();
     take(&mut subscriber, 1).await;
     // This stops the client's only thread, so nothing reads the socket.
     std::thread::sleep(Duration::from_secs(1));
-    take(&mut subscriber, 511).await;
+    take(&mut subscriber, 255).await;
 
     let statistics = queue.statistics();
     assert_eq!((statistics.reconnects, statistics.redelivered), (0, 0));

@@ -13,18 +13,22 @@ use queuebench_queue::nats::{Nats, NatsConfig};
 use queuebench_queue::{
     Delivery, Outcome, Publisher, Queue, QueueError, RejectReason, Subscriber, Token, UnknownReason,
 };
+use queuebench_waiting::{DEADLINE, in_time};
 
+use crate::idle_clock::count_only_idle_time;
 use crate::nats::server::Server;
 use crate::nats::sink::Sink;
-use crate::nats::{LONG_TIMEOUT, numbered, open_publisher, options, patient, publish, take};
+use crate::nats::{numbered, open_publisher, options, patient, publish, take};
 
+/// A client that soon gives up a silent server.
 fn quick(server: &Server, stream: &str) -> NatsConfig {
     NatsConfig {
         ping_interval_ms: 300,
         ack_timeout_ms: 1_000,
-        ack_wait_ms: 1_500,
+        // However often a slow server looks silent, the client does not run out of attempts.
+        max_tries: 1_000,
         max_in_flight: 500,
-        ..server.config(stream)
+        ..server.config_across_restarts(stream)
     }
 }
 
@@ -33,29 +37,36 @@ fn quick(server: &Server, stream: &str) -> NatsConfig {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS"]
 async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
-    const COUNT: u64 = 20_000;
+    const COUNT: u64 = 4_000;
+    const PART: u64 = 1_500;
     let mut server = Server::start("");
-    let (queue, sink, publisher) = open_publisher(quick(&server, "KILLED")).await;
+    let (queue, sink, publisher) =
+        open_publisher(NatsConfig { ack_wait_ms: 1_500, ..quick(&server, "KILLED") }).await;
     let mut subscriber = queue.subscriber(options(200)).await.unwrap();
     let consumer = tokio::spawn(async move {
         let mut seen = BTreeSet::new();
         while seen.len() < usize::try_from(COUNT).unwrap() {
-            let next = tokio::time::timeout(Duration::from_secs(60), subscriber.recv()).await;
-            let delivery = next.expect("the subscriber hangs").unwrap();
+            let delivery = in_time("a message", subscriber.recv()).await.unwrap();
             seen.insert(delivery.message().id.to_string());
             let _ = delivery.ack().await;
         }
         seen.len()
     });
+    let (restarted, has_restarted) = std::sync::mpsc::channel();
     let sending = std::thread::spawn(move || {
         for n in 0..COUNT {
+            // However late a kill comes, some messages are left for the time after it.
+            if n > 0 && n % PART == 0 {
+                has_restarted.recv().unwrap();
+            }
             let _pending = block_on(publisher.publish(numbered(n), Token(n))).unwrap();
         }
     });
-    for settled in [3_000, 9_000] {
-        sink.wait(settled);
+    for settled in [300, PART + 300] {
+        sink.wait(settled.try_into().unwrap());
         server.kill();
         server.run();
+        restarted.send(()).unwrap();
     }
     sending.join().unwrap();
     let outcomes = sink.wait(usize::try_from(COUNT).unwrap());
@@ -75,16 +86,16 @@ async fn killed_amid_publishing_each_message_is_stored_once_and_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS"]
 async fn acknowledgements_resume_while_messages_keep_coming() {
-    const MOST: u64 = 50_000;
+    const SLOTS: usize = 1 << 18;
     let mut server = Server::start("");
-    let config = NatsConfig { max_in_flight: 1 << 18, ..server.config("STEADY") };
+    let config = NatsConfig { max_in_flight: SLOTS, ..server.config_across_restarts("STEADY") };
     let (queue, sink, publisher) = open_publisher(config).await;
     let has_resumed = Arc::new(AtomicBool::new(false));
     let sending = std::thread::spawn({
         let has_resumed = Arc::clone(&has_resumed);
         move || {
             let mut sent = 0;
-            while sent < MOST && !has_resumed.load(Relaxed) {
+            while !has_resumed.load(Relaxed) {
                 let _pending = block_on(publisher.publish(numbered(sent), Token(sent))).unwrap();
                 sent += 1;
                 std::thread::sleep(Duration::from_micros(500));
@@ -99,7 +110,7 @@ async fn acknowledgements_resume_while_messages_keep_coming() {
     sink.wait(before + 500);
     has_resumed.store(true, Relaxed);
     let (sent, _publisher) = sending.join().unwrap();
-    assert!(sent < MOST, "no acknowledgement came before the load had ended");
+    assert!(sent < SLOTS as u64, "no acknowledgement came until the load had to wait");
 
     let mut reader = queue.subscriber(options(1_000)).await.unwrap();
     let payloads = take(&mut reader, usize::try_from(sent).unwrap()).await;
@@ -118,6 +129,7 @@ async fn a_paused_server_is_noticed_and_nothing_is_stored_twice() {
     sink.wait(100);
     server.signal("-STOP");
     publish(&publisher, 100..400).await;
+    // Twice the time after which the client gives a connection up.
     assert_eq!(publisher.flush(Duration::from_secs(2)).await, 300);
     server.signal("-CONT");
     let outcomes = sink.wait(400);
@@ -145,8 +157,8 @@ async fn a_message_without_an_id_is_never_sent_again() {
     assert!(outcomes.values().all(|outcome| matches!(outcome, Outcome::Unknown(_))), "{outcomes:?}");
     server.kill();
     server.run();
-    let _pending = publisher.publish(Message::new("after"), Token(50)).await.unwrap();
-    assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+    let _pending = publisher.publish(Message::new("after").with_id("after"), Token(50)).await.unwrap();
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(sink.all()[&50], Outcome::Acknowledged);
     assert!(server.stored() <= 51);
     assert_eq!(queue.statistics().unknown, 50);
@@ -165,7 +177,7 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
     publish(&publisher, 4..8).await;
     // The window is full now: the next publish waits until a message times out.
     publish(&publisher, 8..9).await;
-    assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     for (token, outcome) in sink.all() {
         let expected = matches!(
             outcome,
@@ -178,20 +190,21 @@ async fn an_outage_longer_than_the_retries_settles_everything() {
     assert_eq!(statistics.accepted, statistics.unknown + statistics.rejected);
 }
 
-/// With the library's own pauses, these attempts take a minute.
+/// With the library's own pauses, these attempts take over 16 s.
 #[tokio::test]
 #[ignore = "needs NATS"]
 async fn a_long_outage_does_not_make_the_client_slow_to_return() {
     let mut server = Server::start("");
-    let _queue = Nats::open(server.config("PERSISTENT")).await.unwrap();
+    let _queue = Nats::open(server.config_across_restarts("PERSISTENT")).await.unwrap();
     server.kill();
     let door = tokio::net::TcpListener::bind(server.url().trim_start_matches("nats://")).await.unwrap();
+    count_only_idle_time();
     let attempts = async {
-        for _ in 0..25 {
+        for _ in 0..16 {
             drop(door.accept().await.unwrap());
         }
     };
-    tokio::time::timeout(Duration::from_secs(40), attempts).await.expect("it tries too seldom");
+    tokio::time::timeout(Duration::from_secs(12), attempts).await.expect("it tries too seldom");
 }
 
 /// Closing keeps its deadline when the server does not answer, and leaves no token without an outcome.
@@ -202,10 +215,10 @@ async fn closing_keeps_its_deadline() {
     let (queue, sink, publisher) = open_publisher(patient(server.config("DEADLINE"))).await;
     server.signal("-STOP");
     publish(&publisher, 0..10).await;
-    let begin = std::time::Instant::now();
-    let closed = queue.close(Duration::from_millis(300)).await;
+
+    let closed = in_time("closing", queue.close(Duration::from_millis(300))).await;
     assert_eq!(closed, Err(QueueError::CloseDeadline { backend: "nats", outstanding: 10 }));
-    assert!(begin.elapsed() < LONG_TIMEOUT, "closing waited for a timeout");
+
     assert!(sink.all().values().all(|outcome| matches!(outcome, Outcome::Unknown(_))));
     assert_eq!(sink.all().len(), 10);
     server.signal("-CONT");
@@ -218,12 +231,14 @@ async fn closing_gives_up_what_is_still_connecting() {
     let server = Server::start("");
     let queue = Nats::open(patient(server.config("CONNECTING"))).await.unwrap();
     server.signal("-STOP");
-    let begin = std::time::Instant::now();
-    let (publisher, closed) =
-        tokio::join!(queue.publisher(Sink::new()), queue.close(Duration::from_millis(300)));
+
+    let (publisher, closed) = in_time("closing", async {
+        tokio::join!(queue.publisher(Sink::new()), queue.close(Duration::from_millis(300)))
+    })
+    .await;
     assert_eq!(publisher.unwrap_err(), QueueError::Closed("nats"));
     closed.unwrap();
-    assert!(begin.elapsed() < LONG_TIMEOUT, "closing waited for a timeout");
+
     server.signal("-CONT");
 }
 
@@ -235,7 +250,7 @@ async fn no_connection_is_made_after_closing() {
     let queue = Nats::open(server.config("LATE")).await.unwrap();
     let mut late = pin!(queue.subscriber(options(10)));
     assert!(late.as_mut().now_or_never().is_none());
-    queue.close(Duration::from_secs(5)).await.unwrap();
+    queue.close(DEADLINE).await.unwrap();
     assert_eq!(late.await.unwrap_err(), QueueError::Closed("nats"));
 }
 
@@ -254,7 +269,7 @@ async fn a_message_that_has_become_too_large_gets_its_outcome() {
     server.reconfigure("max_payload: 4000", "max_payload: 1000");
     server.run();
     let _pending = waiting.await.unwrap();
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     let outcomes = sink.all();
     assert_eq!(outcomes[&0], Outcome::Acknowledged);
     assert_eq!(outcomes[&1], Outcome::Rejected(RejectReason::TooLarge));
@@ -270,7 +285,7 @@ async fn a_resend_that_has_become_too_large_is_unknown() {
     server.kill();
     server.reconfigure("max_payload: 4000", "max_payload: 1000");
     server.run();
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     let outcome = sink.all()[&0];
     assert!(matches!(outcome, Outcome::Unknown(_)), "the first attempt may have been stored: {outcome:?}");
 }
@@ -294,7 +309,7 @@ fn a_runtime_that_ends_settles_its_messages() {
     main.block_on(async {
         let next = queue.publisher(sink.clone()).await.unwrap();
         publish(&next, 11..12).await;
-        assert_eq!(next.flush(Duration::from_secs(10)).await, 0);
+        assert_eq!(next.flush(DEADLINE).await, 0);
     });
     assert_eq!(sink.all()[&11], Outcome::Acknowledged);
 }

@@ -1,13 +1,16 @@
 //! Existing streams, limits, and the settings that the server reports.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention, NatsStorage};
 use queuebench_queue::{
     Durability, Outcome, PublishError, Publisher, Queue, QueueError, RejectReason, Token,
 };
+use queuebench_waiting::DEADLINE;
+use tokio::time::Instant;
 
+use crate::idle_clock::count_only_idle_time;
 use crate::nats::server::Server;
 use crate::nats::{numbered, open_publisher, options, publish, take};
 
@@ -95,7 +98,7 @@ async fn a_full_stream_rejects_and_the_client_says_so() {
     let (queue, sink, publisher) =
         open_publisher(NatsConfig { max_messages: Some(5), ..server.config("FULL") }).await;
     publish(&publisher, 0..8).await;
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     let outcomes = sink.all();
     assert!((0..5).all(|n| outcomes[&n] == Outcome::Acknowledged), "{outcomes:?}");
     assert!((5..8).all(|n| outcomes[&n] == Outcome::Rejected(RejectReason::Full)), "{outcomes:?}");
@@ -114,7 +117,7 @@ async fn a_stream_full_of_bytes_rejects_too() {
     for n in 0..2 {
         let _pending = publisher.publish(Message::new(vec![1; 6_000]), Token(n)).await.unwrap();
     }
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(sink.all()[&1], Outcome::Rejected(RejectReason::Full));
 }
 
@@ -127,7 +130,7 @@ async fn a_second_copy_is_dropped_and_counted() {
     for n in 0..10 {
         let _pending = publisher.publish(numbered(n), Token(100 + n)).await.unwrap();
     }
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert!(sink.all().values().all(|outcome| *outcome == Outcome::Acknowledged));
     assert_eq!(queue.statistics().deduplicated, 10);
     assert_eq!(server.stored(), 10);
@@ -144,7 +147,7 @@ async fn a_message_over_the_servers_limit_is_refused_before_it_is_sent() {
     let with_id = publisher.publish(Message::new(vec![0; 1_990]).with_id("x"), Token(1)).await;
     assert_eq!(with_id, Err(PublishError::TooLarge { size: 2_018, limit: 2_000 }));
     let _pending = publisher.publish(Message::new(vec![0; 2_000]), Token(2)).await.unwrap();
-    assert_eq!(publisher.flush(Duration::from_secs(10)).await, 0);
+    assert_eq!(publisher.flush(DEADLINE).await, 0);
     assert_eq!(sink.all()[&2], Outcome::Acknowledged);
     let statistics = queue.statistics();
     assert_eq!((statistics.refused, statistics.accepted), (2, 1));
@@ -191,14 +194,14 @@ async fn impossible_settings_are_refused_by_name() {
 }
 
 #[tokio::test]
-#[ignore = "needs a calm machine"]
-async fn timed_a_server_that_is_not_there_is_an_error_within_the_time_limit() {
+async fn a_server_that_is_not_there_is_an_error_within_the_time_limit() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let config = NatsConfig {
         servers: vec![format!("nats://127.0.0.1:{port}")],
         connect_timeout_ms: 400,
         ..NatsConfig::default()
     };
+    count_only_idle_time();
     let begin = Instant::now();
     let error = Nats::open(config).await.unwrap_err();
     assert!(matches!(error, QueueError::Unreachable { .. }), "{error}");

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use queuebench_queue::nats::NatsConfig;
+use queuebench_waiting::{DEADLINE, block_until};
 
 use crate::common::{ChildProcess, free_port, show_log_if_panicking};
 
@@ -73,14 +73,7 @@ impl Server {
         let mut command = Command::new(&self.program);
         command.arg("-c").arg(self.path("server.conf")).stdin(Stdio::null());
         self.child = Some(ChildProcess::spawn(command.stdout(log.try_clone().unwrap()).stderr(log)));
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while TcpStream::connect(("127.0.0.1", self.port)).is_err() {
-            if Instant::now() > deadline {
-                let log = std::fs::read_to_string(self.path("log")).unwrap();
-                panic!("nats-server does not listen:\n{log}");
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        block_until("nats-server listens", || TcpStream::connect(("127.0.0.1", self.port)));
     }
 
     /// Changes the configuration for the next start.
@@ -101,10 +94,10 @@ impl Server {
         let child = self.child.as_ref().unwrap();
         child.signal(signal);
         // A stop reaches each thread on its own; the server responds until the last one has stopped.
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while signal == "-STOP" && !queuebench_os::process::is_stopped(child.0.id().cast_signed()) {
-            assert!(Instant::now() < deadline, "the server does not stop");
-            std::thread::yield_now();
+        if signal == "-STOP" {
+            block_until("the server stops", || {
+                queuebench_os::process::is_stopped(child.0.id().cast_signed())
+            });
         }
     }
 
@@ -148,7 +141,20 @@ impl Server {
         format!("nats://127.0.0.1:{}", self.port)
     }
 
+    /// No timeout of this client ends before the test's deadline. A test of a timeout sets its own.
     pub(crate) fn config(&self, stream: &str) -> NatsConfig {
+        let deadline_ms = DEADLINE.as_secs() * 1_000;
+        NatsConfig {
+            ack_timeout_ms: deadline_ms,
+            connect_timeout_ms: deadline_ms,
+            request_timeout_ms: deadline_ms,
+            ping_interval_ms: deadline_ms,
+            ..self.config_across_restarts(stream)
+        }
+    }
+
+    /// The client has its default timeouts, after which it asks again for what a killed server did not answer.
+    pub(crate) fn config_across_restarts(&self, stream: &str) -> NatsConfig {
         NatsConfig {
             servers: vec![self.url()],
             stream: stream.to_owned(),
