@@ -1,15 +1,16 @@
 //! Access control: certificate and token rotation, and the warnings that the programs log at startup.
 
-use queuebench_pipeline::config::{GatewayConfig, ServerConfig, TlsConfig};
+use queuebench_pipeline::config::{GatewayConfig, TlsConfig};
 use queuebench_pipeline::gateway;
+use queuebench_waiting::until;
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::client::{Http, eventually, nowhere};
+use crate::client::{Http, gateway_config, nowhere};
 use crate::programs::{Running, assert_start_fails};
 use crate::tls::Identity;
 
 fn config(tls: &TlsConfig) -> GatewayConfig {
-    GatewayConfig { server: ServerConfig::loopback(), tls: Some(tls.clone()), ..GatewayConfig::default() }
+    GatewayConfig { tls: Some(tls.clone()), ..gateway_config(&nowhere(), &nowhere()) }
 }
 
 #[tokio::test]
@@ -21,7 +22,7 @@ async fn a_new_certificate_is_served_without_a_restart() {
     let new = Identity::make();
     std::fs::copy(&new.server.certificates, &old.server.certificates).unwrap();
     std::fs::copy(&new.server.key, &old.server.key).unwrap();
-    eventually("the new one", || new.try_connect(to, b"h2"), Result::is_ok).await.unwrap();
+    until("the new one is served", async || new.try_connect(to, b"h2").await).await;
     let expires = Http::new().metric(gateway.address(), "tls_certificate_expires_timestamp_seconds").await;
     assert!(expires > Some(0.0), "{expires:?}");
 }
@@ -48,12 +49,8 @@ async fn unauthenticated_access_is_logged_unless_a_token_is_set() {
     let folder = tempfile::tempdir().unwrap();
     let token = folder.path().join("token");
     std::fs::write(&token, "secret\n").unwrap();
-    let nowhere = nowhere().await;
     let start = |environment: &[(&str, &str)]| {
-        Running::program(
-            "api-gateway",
-            &[&[("API_PORT", "0"), ("INGEST_URL", &nowhere)], environment].concat(),
-        )
+        Running::program("api-gateway", &[&[("API_PORT", "0")], environment].concat())
     };
     let open = start(&[("RUST_LOG", "inof"), ("RATE_LIMIT_PERS", "5")]);
     let log = open.log();

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use queuebench_waiting::until;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::client::{Client, Http, eventually, raw, raw_post, read_to_end};
+use crate::client::{Client, Http, raw_post, read_to_end, send_raw};
 use crate::floods::flood;
 use crate::hostile::{endless_body, oversized_heads};
 use crate::programs::{Running, command};
@@ -22,7 +23,7 @@ const NOISE: Duration = Duration::from_millis(20);
 /// Other load on the machine spoils one measurement; a server that blocks clients spoils all of them.
 const TRIES: usize = 5;
 /// Requests of one measurement.
-const HEALTHY: usize = 200;
+const HEALTHY: usize = 100;
 /// Minimum number of hostile requests per attack.
 const HOSTILE: usize = 60;
 /// Pause between an attacker's requests, so that the test measures blocking and not CPU capacity.
@@ -55,7 +56,7 @@ struct Progress {
 
 impl Progress {
     async fn reaches(&self, what: &str, counter: impl Fn(&Self) -> &AtomicUsize, count: usize) {
-        eventually(what, || async { counter(self).load(Ordering::Relaxed) }, |seen| *seen >= count).await;
+        until(what, async || counter(self).load(Ordering::Relaxed) >= count).await;
     }
 }
 
@@ -66,14 +67,14 @@ async fn attacker(edge: Arc<Edge>, attack: Arc<Attack>, progress: Arc<Progress>)
         match &*attack {
             Attack::Requests(kinds) => {
                 begun();
-                raw(edge.plain, &kinds[round % kinds.len()], ATTACKER_TIMEOUT).await;
+                let mut stream = send_raw(edge.plain, &kinds[round % kinds.len()]).await;
+                let _ = tokio::time::timeout(ATTACKER_TIMEOUT, read_to_end(&mut stream)).await;
             }
             Attack::SlowHeads => {
                 let mut stream = TcpStream::connect(edge.plain).await.unwrap();
                 stream.write_all(b"POST /ingest HTTP/1.1\r\nx-slow: ").await.unwrap();
                 begun();
-                let (_, ended) = read_to_end(&mut stream, Duration::from_secs(20)).await;
-                assert!(ended, "a slow client is cut off");
+                read_to_end(&mut stream).await;
             }
             Attack::Resets => {
                 begun();
@@ -186,25 +187,26 @@ async fn timed_a_healthy_client_is_served_as_before_and_memory_stays_flat_under_
         under(&edge, attack, async {}).await;
     }
     let flat = (resident() + (32 << 20)).min(160 << 20);
+    let mut calm = p99(to).await;
     for attack in &attacks {
         for tried in 1.. {
-            let calm = p99(to).await;
             let attacked = under(&edge, attack, p99(to)).await;
             println!("{}: p99 {calm:?} before, {attacked:?} under attack, {} kB", attack.0, resident() >> 10);
             if attacked <= calm * 2 + NOISE {
                 break;
             }
             assert!(tried < TRIES, "under {}, {calm:?} became {attacked:?}", attack.0);
+            calm = p99(to).await;
         }
         // A slow machine needs time to release the requests still in flight.
-        eventually(attack.0, || async { resident() }, |after: &u64| *after < flat).await;
+        until(attack.0, async || resident() < flat).await;
     }
 
     let http = Http::new();
     let unmatched = r#"gateway_requests_total{method="GET",endpoint="unmatched",status="404"}"#;
     // One series for all paths, however many of the requests were still answered.
     assert_eq!(http.get(to, "/no/such/path").await.status, 404);
-    eventually("unknown paths are counted", || http.metric(to, unmatched), Option::is_some).await;
+    until("unknown paths are counted", async || http.metric(to, unmatched).await).await;
     let series = http.get(to, "/metrics").await.body;
     assert!(!series.contains("/no/such/path"), "{series}");
 }

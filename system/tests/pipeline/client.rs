@@ -1,7 +1,6 @@
 //! A small client, and services to drive with it.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, StatusCode};
@@ -10,17 +9,21 @@ use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use queuebench_pipeline::config::{
-    GatewayConfig, IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
+    GatewayConfig, GrpcConfig, IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
 };
 use queuebench_pipeline::embedded::{self, Embedded};
 use queuebench_pipeline::processor::{Parts, Processing, ProcessingError};
 use queuebench_pipeline::wire::DataMessage;
 use queuebench_queue::message::Message;
 use queuebench_queue::{Memory, MemoryConfig};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use queuebench_waiting::{DEADLINE, in_time, until};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::common::{listen, metric};
+use crate::common::{free_port, metric};
+
+/// A step that waits for such a timeout misses the test's deadline.
+const NEVER_MS: u64 = 2 * 1_000 * DEADLINE.as_secs();
 
 /// Makes a dead letter of every message, which shows what was in the queue.
 pub(crate) struct Refuse;
@@ -40,8 +43,7 @@ pub(crate) async fn refusing_pipeline() -> Embedded {
 
 /// Waits for the first message that a [`refusing_pipeline`] has taken from its queue.
 pub(crate) async fn first_dead_letter(pipeline: &Embedded) -> Message {
-    let letters = async || pipeline.processor.dead_letters();
-    eventually("a dead letter", letters, |letters| !letters.is_empty()).await.remove(0).message
+    until("a dead letter", async || pipeline.processor.dead_letters().into_iter().next()).await.message
 }
 
 /// A response.
@@ -139,40 +141,42 @@ impl Http {
 
     /// Waits until a processor has processed exactly `count` messages.
     pub(crate) async fn until_processed(&self, processor: SocketAddr, count: u64) {
-        let stats = || self.json(processor, "/stats");
-        eventually("processing", stats, |stats| stats["pool"]["ProcessedCount"] == count).await;
+        until("processing", async || self.json(processor, "/stats").await["pool"]["ProcessedCount"] == count)
+            .await;
     }
 }
 
-/// Polls until `check` passes or 30 s have elapsed. Pauses between polls to leave CPU time to the services.
-pub(crate) async fn eventually<T, F: Future<Output = T>>(
-    what: &str,
-    ask: impl Fn() -> F,
-    check: impl Fn(&T) -> bool,
-) -> T
-where
-    T: std::fmt::Debug,
-{
-    let until = Instant::now() + Duration::from_secs(30);
-    loop {
-        let seen = ask().await;
-        if check(&seen) {
-            return seen;
-        }
-        assert!(Instant::now() < until, "timed out waiting for {what}: {seen:?}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// The defaults, with deadlines long enough for a busy machine. Tests of deadlines set their own.
+/// The settings here are the defaults, with timeouts that no test reaches. Tests of timeouts set their own.
 pub(crate) fn settings() -> Settings {
-    let mut settings = Settings::default();
-    settings.gateway.ingest.timeout_ms = 30_000;
-    settings.gateway.processor.timeout_ms = 30_000;
-    settings.ingest.processor.timeout_ms = 25_000;
-    settings.grpc.processor.timeout_ms = 25_000;
-    settings.processor.publish_timeout_ms = 20_000;
-    settings
+    Settings {
+        gateway: gateway_config(&nowhere(), &nowhere()),
+        ingest: ingest_config(&nowhere()),
+        grpc: grpc_config(&nowhere()),
+        processor: processor_config(),
+    }
+}
+
+pub(crate) fn server_config() -> ServerConfig {
+    ServerConfig {
+        header_timeout_ms: NEVER_MS,
+        idle_timeout_ms: NEVER_MS,
+        body_timeout_ms: NEVER_MS,
+        write_timeout_ms: NEVER_MS,
+        ..ServerConfig::loopback()
+    }
+}
+
+pub(crate) fn upstream(url: &str) -> UpstreamConfig {
+    UpstreamConfig { timeout_ms: NEVER_MS, connect_timeout_ms: NEVER_MS, ..UpstreamConfig::to(url) }
+}
+
+pub(crate) fn grpc_config(processor: &str) -> GrpcConfig {
+    GrpcConfig {
+        address: "127.0.0.1:0".parse().unwrap(),
+        http: server_config(),
+        processor: upstream(processor),
+        ..GrpcConfig::default()
+    }
 }
 
 pub(crate) async fn pipeline() -> Embedded {
@@ -180,29 +184,26 @@ pub(crate) async fn pipeline() -> Embedded {
 }
 
 pub(crate) fn processor_config() -> ProcessorConfig {
-    ProcessorConfig { server: ServerConfig::loopback(), ..ProcessorConfig::default() }
+    // That is the longest publish timeout that it accepts.
+    ProcessorConfig { server: server_config(), publish_timeout_ms: 60_000, ..ProcessorConfig::default() }
 }
 
 pub(crate) fn ingest_config(processor: &str) -> IngestConfig {
-    IngestConfig {
-        server: ServerConfig::loopback(),
-        processor: UpstreamConfig { timeout_ms: 2_500, ..UpstreamConfig::to(processor) },
-        ..IngestConfig::default()
-    }
+    IngestConfig { server: server_config(), processor: upstream(processor), ..IngestConfig::default() }
 }
 
 pub(crate) fn gateway_config(ingest: &str, processor: &str) -> GatewayConfig {
     GatewayConfig {
-        server: ServerConfig::loopback(),
-        ingest: UpstreamConfig::to(ingest),
-        processor: UpstreamConfig::to(processor),
+        server: server_config(),
+        ingest: upstream(ingest),
+        processor: upstream(processor),
         ..GatewayConfig::default()
     }
 }
 
 /// A loopback URL at which nothing listens.
-pub(crate) async fn nowhere() -> String {
-    listen().await.1
+pub(crate) fn nowhere() -> String {
+    format!("http://127.0.0.1:{}", free_port())
 }
 
 /// The bytes of a `POST /ingest`. Each of the extra `headers` ends with CRLF.
@@ -211,19 +212,35 @@ pub(crate) fn raw_post(headers: &str, body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
-/// Sends bytes as they are and reads until the server ends the connection or `limit` has passed.
-pub(crate) async fn raw(to: SocketAddr, bytes: &[u8], limit: Duration) -> (String, bool) {
+/// Connects and sends bytes as they are.
+pub(crate) async fn send_raw(to: SocketAddr, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(to).await.unwrap();
     // The server may close before it has read everything.
     let _ = stream.write_all(bytes).await;
-    read_to_end(&mut stream, limit).await
+    stream
 }
 
-pub(crate) async fn read_to_end(stream: &mut TcpStream, limit: Duration) -> (String, bool) {
+/// Sends bytes as they are, and reads until the server ends the connection.
+pub(crate) async fn raw(to: SocketAddr, bytes: &[u8]) -> String {
+    read_to_end(&mut send_raw(to, bytes).await).await
+}
+
+pub(crate) async fn read_to_end(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut seen = Vec::new();
-    // A reset ends the connection too. The bytes read before it, or before the timeout, stay in `seen`.
-    let ended = tokio::time::timeout(limit, stream.read_to_end(&mut seen)).await.is_ok();
-    (String::from_utf8_lossy(&seen).into_owned(), ended)
+    // A reset ends the connection too. The bytes read before it stay in `seen`.
+    let _ = in_time("the server ends the connection", stream.read_to_end(&mut seen)).await;
+    String::from_utf8_lossy(&seen).into_owned()
+}
+
+/// The head of a response, or as much of it as came before the connection ended.
+pub(crate) async fn read_head(stream: &mut TcpStream) -> String {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n")
+        && let Ok(byte) = in_time("a response", stream.read_u8()).await
+    {
+        head.push(byte);
+    }
+    String::from_utf8_lossy(&head).into_owned()
 }
 
 /// One connection that is used until it ends.

@@ -1,8 +1,8 @@
 //! The drill: a steady load over a real NATS, while each service in turn is stopped, killed, frozen and restarted, and
 //! the queue has an outage.
 //!
-//! Compares accepted messages with those that NATS stored, the clients' counts with the gateway's, and each response
-//! time with the gateway's deadline. `just drill` runs all of it and prints a table of the outages; the
+//! Compares accepted messages with those that NATS stored, and the clients' counts with the gateway's. `just drill`
+//! runs all of it, compares each response time with the gateway's deadline, and prints a table of the outages. The
 //! ordinary tests run a short part.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use queuebench_waiting::{in_time, until};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::client::{Http, eventually};
+use crate::client::Http;
 use crate::common::free_port;
 use crate::nats_server::Server;
 use crate::programs::{Running, command};
 
 /// Requests per second in the full drill and in the short part, which shares the machine with other tests.
 const RATES: [u32; 2] = [200, 40];
-/// The gateway's upstream timeout, plus a margin for a busy machine.
-const DEADLINE: Duration = Duration::from_millis(3_000 + 1_000);
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The gateway's upstream timeout, plus a margin. Only the full drill, which has the machine for itself, checks it.
+const SLOWEST_ANSWER: Duration = Duration::from_millis(3_000 + 1_000);
 /// How long NATS is frozen.
 const NATS_OUTAGE: Duration = Duration::from_secs(10);
 const SERVICES: [&str; 3] = ["processor", "ingest", "api-gateway"];
@@ -121,10 +121,10 @@ async fn load(to: SocketAddr, rate: u32, seen: &Shared, enough: impl Future<Outp
             let begun = Instant::now();
             let request =
                 http::Request::post(format!("http://{to}/ingest")).body(r#"{"source":"drill"}"#.into());
-            let answer = tokio::time::timeout(CLIENT_TIMEOUT, http.try_send(request.unwrap())).await;
+            let answer = in_time("an answer", http.try_send(request.unwrap())).await;
             let mut seen = seen.lock();
             seen.streak += 1;
-            let Ok(Ok(answer)) = answer else {
+            let Ok(answer) = answer else {
                 (seen.unanswered, seen.streak) = (seen.unanswered + 1, 0);
                 return;
             };
@@ -224,7 +224,7 @@ async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
             }
             let over = Instant::now();
             seen.lock().streak = 0;
-            eventually("its return", async || seen.lock().streak, |streak| *streak >= rate / 4).await;
+            until("its return", async || seen.lock().streak >= rate / 4).await;
             *back.lock() = over.elapsed();
         };
         let seen = load(to, rate, &seen, broken).await;
@@ -239,7 +239,13 @@ async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
         );
         if name != "api-gateway" {
             let after = counted(&http, to).await;
-            assert!(seen.slowest <= DEADLINE, "{name} {fault:?}: an answer took {:?}", seen.slowest);
+            if seconds.is_some() {
+                assert!(
+                    seen.slowest <= SLOWEST_ANSWER,
+                    "{name} {fault:?}: an answer took {:?}",
+                    seen.slowest
+                );
+            }
             assert_eq!(seen.unanswered, 0, "{name} {fault:?}: the gateway was there all the time");
             for (status, count) in seen.by_status {
                 assert_eq!(
@@ -252,8 +258,10 @@ async fn drill_nothing_accepted_is_lost_whatever_happens_to_the_services() {
         accepted.extend(seen.accepted);
     }
     let stats = || http.json(services.running["processor"].address(), "/stats");
-    eventually("an empty queue", stats, |stats| stats["queue"]["CurrentSize"] == 0).await;
-    let heard = heard.lock();
-    let lost: Vec<_> = accepted.difference(&heard).collect();
-    assert!(lost.is_empty(), "{} of {} accepted messages are lost", lost.len(), accepted.len());
+    until("an empty queue", async || stats().await["queue"]["CurrentSize"] == 0).await;
+    until("NATS has every accepted message", async || {
+        let lost = accepted.difference(&heard.lock()).count();
+        if lost == 0 { Ok(()) } else { Err(format!("{lost} of {} are lost", accepted.len())) }
+    })
+    .await;
 }

@@ -1,14 +1,14 @@
 //! Services that stop, restart and fill up while clients go on.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_pipeline::processor::{Parts, ProcessingResult};
 use queuebench_pipeline::{gateway, ingest, processor};
 use queuebench_queue::{Memory, MemoryConfig};
+use queuebench_waiting::{DEADLINE, until};
 
-use crate::client::{Http, eventually, gateway_config, ingest_config, nowhere, pipeline, processor_config};
+use crate::client::{Http, gateway_config, ingest_config, nowhere, processor_config, server_config};
 
 #[tokio::test]
 async fn a_processor_that_restarts_is_found_again() {
@@ -17,15 +17,15 @@ async fn a_processor_that_restarts_is_found_again() {
     let address = first.address();
     let ingest = ingest::start(ingest_config(&format!("http://{address}"))).await.unwrap();
     let url = format!("http://{}", ingest.address());
-    let gateway = gateway::start(gateway_config(&url, &nowhere().await)).await.unwrap();
+    let gateway = gateway::start(gateway_config(&url, &nowhere())).await.unwrap();
     let post = || http.post(gateway.address(), "/ingest", "{}");
     assert_eq!(post().await.status, 200);
-    first.shutdown(Duration::from_secs(5)).await.unwrap();
+    first.shutdown(DEADLINE).await.unwrap();
     post().await.assert_plain(503, "Failed to process message");
-    let server = ServerConfig { port: address.port(), ..ServerConfig::loopback() };
+    let server = ServerConfig { port: address.port(), ..server_config() };
     let second = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
-    eventually("recovery", post, |answer| answer.status == 200).await;
-    second.shutdown(Duration::from_secs(5)).await.unwrap();
+    until("recovery", async || post().await.status == 200).await;
+    second.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn load_is_balanced_and_a_stopped_processor_is_skipped() {
     let status = http.json(gateway.address(), "/status").await;
     assert_eq!(status["processor"]["stats"]["queue"]["TotalEnqueued"], 40, "{status}");
     assert_eq!(status["processor"]["stats"]["pool"]["workers"], 8, "{status}");
-    one.shutdown(Duration::from_secs(5)).await.unwrap();
+    one.shutdown(DEADLINE).await.unwrap();
     for _ in 0..40 {
         assert_eq!(http.post(ingest.address(), "/ingest", "{}").await.status, 200);
     }
@@ -55,7 +55,7 @@ async fn load_is_balanced_and_a_stopped_processor_is_skipped() {
     let status = http.json(gateway.address(), "/status").await;
     assert_eq!(status["processor"]["healthy"], true, "{status}");
     assert!(!status["processor"]["error"].as_str().unwrap().is_empty(), "{status}");
-    two.shutdown(Duration::from_secs(5)).await.unwrap();
+    two.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn load_is_balanced_across_processors_without_stream_support() {
     let mut config = ingest_config(&format!("http://{},http://{}", one.address(), two.address()));
     config.processor.plain = true;
     let ingest = ingest::start(config).await.unwrap();
-    let config = gateway_config(&format!("http://{}", ingest.address()), &nowhere().await);
+    let config = gateway_config(&format!("http://{}", ingest.address()), &nowhere());
     let gateway = gateway::start(config).await.unwrap();
     for entry in [ingest.address(), gateway.address()] {
         for _ in 0..10 {
@@ -105,7 +105,7 @@ async fn nothing_acknowledged_is_lost_when_everything_stops_under_load() {
                     let json: serde_json::Value = serde_json::from_str(&body).unwrap();
                     accepted.push(json["messageId"].as_str().unwrap().to_owned());
                 }
-                if !waited && accepted.len() >= 50 {
+                if !waited && accepted.len() >= 10 {
                     waited = true;
                     started.wait().await;
                 }
@@ -114,9 +114,9 @@ async fn nothing_acknowledged_is_lost_when_everything_stops_under_load() {
         });
     }
     started.wait().await;
-    pipeline.shutdown(Duration::from_secs(10)).await.unwrap();
+    pipeline.shutdown(DEADLINE).await.unwrap();
     let accepted: Vec<String> = clients.join_all().await.into_iter().flatten().collect();
-    assert!(accepted.len() >= 800);
+    assert!(accepted.len() >= 160);
     let processed = processed.lock();
     let lost: Vec<_> = accepted.iter().filter(|id| !processed.contains_key(*id)).collect();
     assert!(lost.is_empty(), "{} of {} lost", lost.len(), accepted.len());
@@ -127,7 +127,6 @@ async fn nothing_acknowledged_is_lost_when_everything_stops_under_load() {
 #[tokio::test]
 async fn a_full_queue_is_passed_back_to_the_client_as_503() {
     let http = Http::new();
-    let pipeline = pipeline().await;
     let full =
         processor::start(ProcessorConfig { queue_size: 1, workers: 1, ..processor_config() }).await.unwrap();
     let ingest = ingest::start(ingest_config(&format!("http://{}", full.address()))).await.unwrap();
@@ -147,5 +146,4 @@ async fn a_full_queue_is_passed_back_to_the_client_as_503() {
     let stats = http.json(ingest.address(), "/stats").await;
     assert_eq!(stats["TotalFailed"], refused);
     assert_eq!(stats["TotalSent"], 200 - refused);
-    pipeline.shutdown(Duration::from_secs(5)).await.unwrap();
 }

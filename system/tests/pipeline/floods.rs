@@ -1,14 +1,12 @@
 //! Streams of HTTP/2 that are reset without pause: the peer is cut off.
 
-use std::time::Duration;
-
+use queuebench_waiting::in_time;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::client::{Http, settings};
 use crate::tls::TlsEdge;
 
-const LIMIT: Duration = Duration::from_secs(20);
 /// Far more than a server should tolerate.
 const RESETS: u32 = 50_000;
 
@@ -52,7 +50,7 @@ pub(crate) async fn flood(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> u3
             () = writing => {}
         }
     };
-    tokio::time::timeout(LIMIT, ended).await.expect("the server ends the connection");
+    in_time("the server ends the connection", ended).await;
     sent
 }
 

@@ -1,20 +1,22 @@
 //! The gateway: routes, proxying, rate limits, tokens and TLS.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::Full;
-use queuebench_pipeline::config::GatewayConfig;
+use queuebench_pipeline::config::{GatewayConfig, Resolver, UpstreamConfig};
 use queuebench_pipeline::gateway;
 use queuebench_pipeline::wire::DataMessage;
+use queuebench_waiting::DEADLINE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::Instant;
 
 use crate::client::{
     Http, first_dead_letter, gateway_config as config, nowhere, pipeline, refusing_pipeline, settings,
 };
 use crate::common::listen;
+use crate::idle_clock::count_only_idle_time;
 use crate::tls::TlsEdge;
 
 const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -97,6 +99,8 @@ async fn head_responses_carry_the_content_length() {
 
 #[tokio::test]
 async fn status_asks_both_backends_and_names_them() {
+    // The gateway gives a backend a fixed time to answer.
+    count_only_idle_time();
     let (pipeline, http) = (pipeline().await, Http::new());
     assert_eq!(http.post(pipeline.address(), "/ingest", BODY).await.status, 200);
     for path in ["/status", "/api/v1/status"] {
@@ -109,7 +113,7 @@ async fn status_asks_both_backends_and_names_them() {
         assert_eq!(status["processor"]["ready"], true);
         assert_eq!(status["processor"]["stats"]["pool"]["workers"], 4);
     }
-    let nowhere = nowhere().await;
+    let nowhere = nowhere();
     let alone = gateway::start(config(&nowhere, &nowhere)).await.unwrap();
     let status = http.json(alone.address(), "/status").await;
     for backend in ["ingest", "processor"] {
@@ -125,7 +129,7 @@ async fn status_asks_both_backends_and_names_them() {
 #[tokio::test]
 async fn upstream_failures_are_what_the_error_table_says() {
     let http = Http::new();
-    let nowhere = nowhere().await;
+    let nowhere = nowhere();
     let down = gateway::start(config(&nowhere, &nowhere)).await.unwrap();
     for _ in 0..10 {
         let answer = http.post(down.address(), "/ingest", BODY).await;
@@ -137,7 +141,9 @@ async fn upstream_failures_are_what_the_error_table_says() {
     let errors = r#"gateway_upstream_requests_total{service="ingest",status="error"}"#;
     assert_eq!(http.metric(down.address(), errors).await, Some(10.0));
 
-    let unresolved = gateway::start(config("http://no-such-host.invalid", &nowhere)).await.unwrap();
+    let mut unresolved = config("http://no-such-host.invalid", &nowhere);
+    unresolved.ingest.resolver = Resolver::new(async |_| Err(std::io::ErrorKind::NotFound.into()));
+    let unresolved = gateway::start(unresolved).await.unwrap();
     http.post(unresolved.address(), "/ingest", BODY).await.assert_plain(503, "Service unavailable");
     let invalid = gateway::start(config("http://[::1", &nowhere)).await.unwrap();
     let hostless = gateway::start(config("/just/a/path", &nowhere)).await.unwrap();
@@ -221,14 +227,15 @@ async fn an_upstream_5xx_is_passed_on_and_counted_as_an_error() {
 }
 
 #[tokio::test]
-#[ignore = "needs a calm machine"]
-async fn timed_a_silent_upstream_costs_three_seconds_at_most() {
+async fn a_silent_upstream_costs_three_seconds_at_most() {
+    count_only_idle_time();
     let (_silent, url) = listen().await;
-    let (gateway, http) = (gateway::start(config(&url, &url)).await.unwrap(), Http::new());
+    let with_default_timeout = GatewayConfig { ingest: UpstreamConfig::to(&url), ..config(&url, &url) };
+    let (gateway, http) = (gateway::start(with_default_timeout).await.unwrap(), Http::new());
     let begun = Instant::now();
     http.post(gateway.address(), "/ingest", BODY).await.assert_plain(503, "Service unavailable");
     let took = begun.elapsed();
-    assert!((2_800..4_500).contains(&took.as_millis()), "{took:?}");
+    assert!((3_000..3_500).contains(&took.as_millis()), "{took:?}");
 }
 
 #[tokio::test]
@@ -265,8 +272,10 @@ async fn traces_reach_the_queue() {
 async fn rates_are_limited_per_client_and_in_total() {
     let (pipeline, http) = (pipeline().await, Http::new());
     let ingest = format!("http://{}", pipeline.ingest.address());
-    for (total, client) in [(5.0, 0.0), (0.0, 5.0)] {
+    // The burst is five, and no token is refilled during the test.
+    for (total, client) in [(0.001, 0.0), (0.0, 0.001)] {
         let limited = GatewayConfig {
+            rate_limit_burst_s: 5_000.0,
             rate_limit_total_per_s: total,
             rate_limit_client_per_s: client,
             ..config(&ingest, &ingest)
@@ -277,11 +286,12 @@ async fn rates_are_limited_per_client_and_in_total() {
             let answer = http.post(limited.address(), "/ingest", BODY).await;
             if answer.status == 429 {
                 answer.assert_plain(429, "Too many requests");
-                assert_eq!(answer.header("retry-after"), "1");
+                let wait: u32 = answer.header("retry-after").parse().unwrap();
+                assert!(wait > 500, "a token takes 1,000 s, not {wait}");
                 refused += 1;
             }
         }
-        assert!((15..=25).contains(&refused), "{refused}");
+        assert_eq!(refused, 25);
         let counted = http.metric(limited.address(), r#"gateway_refused_total{reason="rate_limited"}"#).await;
         assert_eq!(counted, Some(f64::from(refused)));
         assert_eq!(http.get(limited.address(), "/health").await.status, 200, "probes are never limited");
@@ -316,7 +326,7 @@ async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
 
 #[tokio::test]
 async fn metrics_can_be_read_on_a_port_of_their_own_without_the_token() {
-    let (nowhere, http) = (nowhere().await, Http::new());
+    let (nowhere, http) = (nowhere(), Http::new());
     let guarded = GatewayConfig {
         bearer_token: Some("secret".into()),
         metrics_port: Some(0),
@@ -329,7 +339,7 @@ async fn metrics_can_be_read_on_a_port_of_their_own_without_the_token() {
     assert_eq!(http.get(admin, "/health").await.status, 200);
     assert_eq!(http.get(admin, "/ready").await.status, 503);
     http.post(admin, "/ingest", BODY).await.assert_plain(404, "404 page not found");
-    assert!(gateway.shutdown(Duration::from_secs(5)).await);
+    assert!(gateway.shutdown(DEADLINE).await);
 }
 
 #[tokio::test]
@@ -372,7 +382,7 @@ async fn batched_responses_match_their_requests() {
     let ids: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
     let distinct: std::collections::BTreeSet<_> = ids.iter().collect();
     assert_eq!((ids.len(), distinct.len()), (266, 266));
-    pipeline.shutdown(Duration::from_secs(5)).await.unwrap();
+    pipeline.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,30 +1,23 @@
 //! The gRPC server: calls, limits, errors, health and TLS.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use prost::Message as _;
-use queuebench_pipeline::config::{GrpcConfig, ProcessorConfig, ServerConfig, UpstreamConfig};
+use queuebench_pipeline::config::{GrpcConfig, ProcessorConfig};
 use queuebench_pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
 use queuebench_pipeline::grpc::proto::{IngestRequest, IngestResponse};
 use queuebench_pipeline::grpc::{self, GrpcServer};
 use queuebench_pipeline::processor;
+use queuebench_waiting::{DEADLINE, until};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::client::{
-    Http, eventually, first_dead_letter, nowhere, pipeline, processor_config, read_to_end, refusing_pipeline,
+    Http, first_dead_letter, grpc_config as config, nowhere, pipeline, processor_config, read_to_end,
+    refusing_pipeline,
 };
-
-pub(crate) fn config(processor: &str) -> GrpcConfig {
-    GrpcConfig {
-        address: "127.0.0.1:0".parse().unwrap(),
-        http: ServerConfig::loopback(),
-        processor: UpstreamConfig::to(processor),
-        ..GrpcConfig::default()
-    }
-}
+use crate::idle_clock::count_only_idle_time;
 
 pub(crate) async fn channel(server: &GrpcServer) -> Channel {
     Channel::from_shared(format!("http://{}", server.address())).unwrap().connect().await.unwrap()
@@ -58,7 +51,7 @@ async fn unary_and_streaming_calls_reach_the_processor() {
     let calls = r#"grpc_requests_total{method="Ingest",code="Ok"}"#;
     assert_eq!(http.metric(server.http_address(), calls).await, Some(1.0));
     assert_eq!(http.get(server.http_address(), "/ready").await.status, 200);
-    assert!(server.shutdown(Duration::from_secs(5)).await);
+    assert!(server.shutdown(DEADLINE).await);
 }
 
 #[tokio::test]
@@ -87,27 +80,27 @@ async fn a_client_may_send_many_small_messages_without_a_pause() {
 
 #[tokio::test]
 async fn connections_are_bounded_and_silent_ones_cut_off() {
-    let limit = Duration::from_secs(8);
-    let mut config = config(&nowhere().await);
+    count_only_idle_time();
+    let mut config = config(&nowhere());
     config.http.header_timeout_ms = 600;
     config.http.max_connections = 1;
     let server = grpc::start(config).await.unwrap();
     let mut silent = TcpStream::connect(server.address()).await.unwrap();
     let connections = || async { Http::new().metric(server.http_address(), "grpc_connections").await };
     // The server sends its SETTINGS frame first.
-    assert!(read_to_end(&mut silent, limit).await.1, "a client that says nothing");
-    eventually("its slot to be freed", connections, |open| *open == Some(0.0)).await;
+    read_to_end(&mut silent).await;
+    until("its slot is free", async || connections().await == Some(0.0)).await;
     let _there = channel(&server).await;
-    eventually("a client to be there", connections, |open| *open == Some(1.0)).await;
+    until("a client is there", async || connections().await == Some(1.0)).await;
     let mut refused = TcpStream::connect(server.address()).await.unwrap();
-    assert_eq!(read_to_end(&mut refused, limit).await, (String::new(), true));
+    assert_eq!(read_to_end(&mut refused).await, "");
     let counted = Http::new().metric(server.http_address(), "grpc_connections_refused_total").await;
     assert_eq!(counted, Some(1.0));
 }
 
 #[tokio::test]
 async fn calls_over_the_in_flight_limit_are_refused() {
-    let mut config = config(&nowhere().await);
+    let mut config = config(&nowhere());
     config.http.max_in_flight_bytes = 100;
     let server = grpc::start(config).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
@@ -121,7 +114,7 @@ async fn calls_over_the_in_flight_limit_are_refused() {
 
 #[tokio::test]
 async fn failures_are_internal_and_name_the_index() {
-    let server = grpc::start(config(&nowhere().await)).await.unwrap();
+    let server = grpc::start(config(&nowhere())).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
     let status = client.ingest(request(b"x")).await.unwrap_err();
     assert_eq!(status.code(), Code::Internal);
@@ -189,7 +182,7 @@ async fn health_and_reflection_answer() {
     use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
     use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-    let server = grpc::start(config(&nowhere().await)).await.unwrap();
+    let server = grpc::start(config(&nowhere())).await.unwrap();
     let channel = channel(&server).await;
     let check = HealthCheckRequest { service: "diplom.v1.IngestService".into() };
     let health = HealthClient::new(channel.clone()).check(check).await.unwrap().into_inner();

@@ -1,26 +1,32 @@
 //! Services that hang, and clients that give up waiting.
 
-use std::net::SocketAddr;
-use std::time::Duration;
-
 use queuebench_pipeline::config::{GatewayConfig, ServerConfig, UpstreamConfig};
 use queuebench_pipeline::gateway::{self, Gateway};
 use queuebench_pipeline::{grpc, ingest};
+use queuebench_waiting::{DEADLINE, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
-use crate::client::{Http, eventually, ingest_config, nowhere, raw_post};
+use crate::client::{Http, grpc_config, ingest_config, nowhere, raw_post, send_raw, server_config, upstream};
 use crate::common::listen;
+use crate::idle_clock::count_only_idle_time;
 
 async fn gateway_to(ingest: UpstreamConfig, server: ServerConfig) -> Gateway {
-    gateway::start(GatewayConfig { server, ingest, ..GatewayConfig::default() }).await.unwrap()
+    gateway::start(GatewayConfig {
+        server,
+        ingest,
+        processor: upstream(&nowhere()),
+        ..GatewayConfig::default()
+    })
+    .await
+    .unwrap()
 }
 
 #[tokio::test]
 async fn a_breaker_stays_open_until_a_probe_was_answered() {
+    count_only_idle_time();
     let (_frozen, url) = listen().await;
     let ingest = UpstreamConfig { timeout_ms: 100, ..UpstreamConfig::to(&url) };
-    let gateway = gateway_to(ingest, ServerConfig::loopback()).await;
+    let gateway = gateway_to(ingest, server_config()).await;
     let http = Http::new();
     // Either refused at once with `Retry-After`, or the request waited for the upstream.
     let is_refused = async || {
@@ -32,16 +38,9 @@ async fn a_breaker_stays_open_until_a_probe_was_answered() {
         assert!(!is_refused().await);
     }
     for _ in 0..2 {
-        eventually("the next probe", &is_refused, |refused| !refused).await;
+        until("the next probe", async || !is_refused().await).await;
         assert!(is_refused().await, "a probe without an answer closes nothing");
     }
-}
-
-/// Sends a request without reading the response. Dropping the stream abandons it.
-async fn send_without_reading(to: SocketAddr, body: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(to).await.unwrap();
-    stream.write_all(&raw_post("", body.as_bytes())).await.unwrap();
-    stream
 }
 
 #[tokio::test]
@@ -49,7 +48,7 @@ async fn clients_who_give_up_are_counted() {
     let (_frozen, url) = listen().await;
     let http = Http::new();
     let ingest = ingest::start(ingest_config(&url)).await.unwrap();
-    let gateway = gateway_to(UpstreamConfig::to(&url), ServerConfig::loopback()).await;
+    let gateway = gateway_to(upstream(&url), server_config()).await;
     for (service, series) in [
         (gateway.address(), r#"gateway_requests_total{method="POST",endpoint="/ingest",status="499"}"#),
         (gateway.address(), r#"gateway_upstream_requests_total{service="ingest",status="error"}"#),
@@ -57,11 +56,11 @@ async fn clients_who_give_up_are_counted() {
         (ingest.address(), r#"ingest_requests_total{status="client_gone"}"#),
     ] {
         let before = http.metric(service, series).await.unwrap_or(0.0);
-        let client = send_without_reading(service, "{}").await;
+        let client = send_raw(service, &raw_post("", b"{}")).await;
         let waiting = || http.metric(service, "requests_in_flight_bytes");
-        eventually("its request to wait", waiting, |bytes| *bytes == Some(2.0)).await;
+        until("its request waits", async || waiting().await == Some(2.0)).await;
         drop(client);
-        eventually(series, || http.metric(service, series), |count| *count > Some(before)).await;
+        until(series, async || http.metric(service, series).await > Some(before)).await;
     }
     let stats = http.json(ingest.address(), "/stats").await;
     assert_eq!(stats["TotalReceived"], stats["TotalFailed"], "every received message is counted as failed");
@@ -86,17 +85,17 @@ async fn never_reads() -> String {
 
 #[tokio::test]
 async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
-    let server = ServerConfig { max_in_flight_bytes: 100_000, ..ServerConfig::loopback() };
-    let ingest = UpstreamConfig { timeout_ms: 60_000, ..UpstreamConfig::to(&never_reads().await) };
+    let server = ServerConfig { max_in_flight_bytes: 100_000, ..server_config() };
+    let ingest = upstream(&never_reads().await);
     let gateway = gateway_to(ingest, server).await;
     let (http, body) = (Http::new(), "x".repeat(40_000));
     let gone = r#"http_requests_total{method="POST",endpoint="/ingest",status="499"}"#;
     for count in [1.0, 2.0] {
-        let client = send_without_reading(gateway.address(), &body).await;
+        let client = send_raw(gateway.address(), &raw_post("", body.as_bytes())).await;
         let in_flight = || http.metric(gateway.address(), "requests_in_flight_bytes");
-        eventually("the body to wait", in_flight, |bytes| *bytes == Some(40_000.0 * count)).await;
+        until("the body waits", async || in_flight().await == Some(40_000.0 * count)).await;
         drop(client);
-        eventually("its client to leave", || http.metric(gateway.address(), gone), |n| *n == Some(count))
+        until("its client has left", async || http.metric(gateway.address(), gone).await == Some(count))
             .await;
     }
     http.post(gateway.address(), "/ingest", &body).await.assert_plain(503, "Service overloaded");
@@ -105,20 +104,20 @@ async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
 #[tokio::test]
 async fn entry_points_stay_ready_during_a_queue_outage() {
     let http = Http::new();
-    let nowhere = nowhere().await;
+    let nowhere = nowhere();
     let ingest = ingest::start(ingest_config(&nowhere)).await.unwrap();
     assert_eq!(http.get(ingest.address(), "/ready").await.status, 503);
     let url = format!("http://{}", ingest.address());
-    let gateway = gateway_to(UpstreamConfig::to(&url), ServerConfig::loopback()).await;
+    let gateway = gateway_to(upstream(&url), server_config()).await;
     // Any service that responds will do as the gRPC server's upstream.
-    let grpc = grpc::start(crate::grpc::config(&url)).await.unwrap();
+    let grpc = grpc::start(grpc_config(&url)).await.unwrap();
     for entry in [gateway.address(), grpc.http_address()] {
         assert_eq!(http.get(entry, "/ready").await.status, 200);
     }
     let answer = http.post(gateway.address(), "/ingest", "{}").await;
     answer.assert_plain(503, "Failed to process message");
     assert_eq!(answer.header("retry-after"), "1");
-    ingest.shutdown(Duration::from_secs(5)).await;
+    ingest.shutdown(DEADLINE).await;
     for entry in [gateway.address(), grpc.http_address()] {
         assert_eq!(
             http.get(entry, "/ready").await.status,

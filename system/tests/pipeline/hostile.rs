@@ -1,28 +1,29 @@
 //! Requests that hurt other servers. Each is refused in bounded time and memory while others are served.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
 use queuebench_pipeline::embedded::{self, Embedded};
 use queuebench_pipeline::processor;
+use queuebench_waiting::{DEADLINE, in_time, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::Instant;
 
 use crate::client::{
-    Client, Http, eventually, pipeline, processor_config, raw, raw_post, read_to_end, settings,
+    Client, Http, pipeline, processor_config, raw, raw_post, read_head, read_to_end, send_raw, server_config,
+    settings,
 };
+use crate::idle_clock::count_only_idle_time;
 use crate::tls::TlsEdge;
 
-const LIMIT: Duration = Duration::from_secs(8);
-
 async fn with_short_timeouts() -> Embedded {
+    count_only_idle_time();
     let mut settings = settings();
-    for server in [&mut settings.gateway.server, &mut settings.ingest.server, &mut settings.processor.server]
-    {
-        server.header_timeout_ms = 600;
-        server.body_timeout_ms = 600;
-        server.write_timeout_ms = 600;
-    }
+    let server = &mut settings.gateway.server;
+    server.header_timeout_ms = 600;
+    server.body_timeout_ms = 600;
+    server.write_timeout_ms = 600;
     embedded::start(settings).await.unwrap()
 }
 
@@ -47,36 +48,38 @@ async fn serves_others(pipeline: &Embedded) {
 
 #[tokio::test]
 async fn a_body_over_the_limit_is_413_with_any_framing() {
-    let pipeline = with_short_timeouts().await;
+    // The server discards a body only for a fixed time.
+    count_only_idle_time();
+    let pipeline = pipeline().await;
     for to in [pipeline.address(), pipeline.ingest.address()] {
         let declared =
             format!("POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", (1 << 20) + 1);
-        let (answer, ended) = raw(to, declared.as_bytes(), LIMIT).await;
+        // The connection ends, since the body may still come.
+        let answer = raw(to, declared.as_bytes()).await;
         assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-        assert!(ended, "the connection ends, since the body may still come");
 
         let mut endless = endless_body();
         endless.extend_from_slice(b"0\r\n\r\n");
         assert!(after_all_is_sent(to, &endless).await.starts_with("HTTP/1.1 413"));
     }
-    // Without the short limits of the others: this one is to be accepted.
-    let patient = self::pipeline().await;
+
     let (at_limit, http) = (format!(r#"{{"data":"{}"}}"#, "x".repeat((1 << 20) - 11)), Http::new());
     assert_eq!(at_limit.len(), 1 << 20);
-    assert_eq!(http.post(patient.address(), "/ingest", &at_limit).await.status, 200);
+    assert_eq!(http.post(pipeline.address(), "/ingest", &at_limit).await.status, 200);
     serves_others(&pipeline).await;
 }
 
-/// Writes the whole request before reading, and returns the response.
+/// Writes the whole request before reading, and returns the head of the response.
 async fn after_all_is_sent(to: std::net::SocketAddr, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.write_all(request).await.expect("the server reads all");
-    let (answer, _) = read_to_end(&mut stream, Duration::from_millis(500)).await;
-    answer
+    read_head(&mut stream).await
 }
 
 #[tokio::test]
 async fn a_large_unread_body_does_not_lose_the_response() {
+    // The server discards a body only for a fixed time.
+    count_only_idle_time();
     let pipeline = pipeline().await;
     // More than the buffers of a connection hold.
     let body = vec![b'x'; 12 << 20];
@@ -100,11 +103,10 @@ async fn a_large_unread_body_does_not_lose_the_response() {
 
 #[tokio::test]
 async fn heads_over_the_limit_are_431() {
-    let pipeline = with_short_timeouts().await;
+    let pipeline = pipeline().await;
     for head in oversized_heads() {
-        let (answer, ended) = raw(pipeline.address(), &head, LIMIT).await;
+        let answer = raw(pipeline.address(), &head).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
-        assert!(ended);
     }
     serves_others(&pipeline).await;
 }
@@ -124,9 +126,10 @@ async fn clients_that_stall_are_cut_off_at_each_stage() {
     ];
     let stall = async |(stage, sent, wanted): (&str, &[u8], &str)| {
         let begun = Instant::now();
-        let (answer, ended) = raw(pipeline.address(), sent, LIMIT).await;
-        assert!(ended, "{stage}: still open after {LIMIT:?}");
-        assert!(begun.elapsed() >= Duration::from_millis(500), "{stage}: cut off too early");
+        let answer = raw(pipeline.address(), sent).await;
+
+        // After its answer, the server discards the rest of a body for two seconds.
+        assert!((500..3_000).contains(&begun.elapsed().as_millis()), "{stage}: {:?}", begun.elapsed());
         assert!(answer.starts_with(wanted), "{stage}: {answer}");
     };
     futures_util::future::join_all(stages.map(&stall)).await;
@@ -139,17 +142,14 @@ async fn stream(to: std::net::SocketAddr) -> TcpStream {
     let wanted = b"GET /internal/v1/stream HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\n\
         upgrade: queuebench-stream/1\r\n\r\n";
     stream.write_all(wanted).await.unwrap();
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        head.push(stream.read_u8().await.unwrap());
-    }
-    assert!(head.starts_with(b"HTTP/1.1 101"), "{}", head.escape_ascii());
+    let head = read_head(&mut stream).await;
+    assert!(head.starts_with("HTTP/1.1 101"), "{head}");
     stream
 }
 
 async fn beginning(stream: &mut TcpStream) -> [u8; 16] {
     let mut bytes = [0; 16];
-    tokio::time::timeout(LIMIT, stream.read_exact(&mut bytes)).await.expect("an answer").unwrap();
+    in_time("an answer", stream.read_exact(&mut bytes)).await.unwrap();
     bytes
 }
 
@@ -163,33 +163,34 @@ async fn either(one: &mut TcpStream, two: &mut TcpStream) -> [u8; 16] {
 
 #[tokio::test]
 async fn a_stream_counts_towards_the_connection_limit() {
-    let server = ServerConfig { max_connections: 1, ..ServerConfig::loopback() };
+    let server = ServerConfig { max_connections: 1, ..server_config() };
     let processor = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
     let first = stream(processor.address()).await;
-    let (answer, _) = raw(processor.address(), b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n", LIMIT).await;
+    let answer = raw(processor.address(), b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
     drop(first);
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_stream_that_stalls_or_is_not_used_is_ended() {
-    let server = ServerConfig { body_timeout_ms: 600, idle_timeout_ms: 600, ..ServerConfig::loopback() };
+    count_only_idle_time();
+    let server = ServerConfig { body_timeout_ms: 600, idle_timeout_ms: 600, ..server_config() };
     let processor = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
     let mut half = stream(processor.address()).await;
     half.write_all(&[&1_000_u32.to_be_bytes()[..], &[0; 100]].concat()).await.unwrap();
-    let (answer, ended) = read_to_end(&mut half, LIMIT).await;
-    assert!(ended && answer.is_empty(), "half a request: {answer:?}");
+    let answer = read_to_end(&mut half).await;
+    assert!(answer.is_empty(), "half a request: {answer:?}");
     let mut idle = stream(processor.address()).await;
-    let (answer, ended) = read_to_end(&mut idle, LIMIT).await;
-    assert!(ended, "an idle stream");
+    let answer = read_to_end(&mut idle).await;
+
     assert!(answer.starts_with("\0\0\0\u{c}"), "with a farewell before: {answer:?}");
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_partial_stream_request_counts_towards_the_bytes_in_flight() {
-    let server = ServerConfig { max_in_flight_bytes: 300_000, ..ServerConfig::loopback() };
+    let server = ServerConfig { max_in_flight_bytes: 300_000, ..server_config() };
     let processor = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
     let begin = |id: u64| [&200_000_u32.to_be_bytes()[..], &id.to_be_bytes()].concat();
     let (mut first, mut second) = (stream(processor.address()).await, stream(processor.address()).await);
@@ -198,7 +199,7 @@ async fn a_partial_stream_request_counts_towards_the_bytes_in_flight() {
     let refusal = either(&mut first, &mut second).await;
     assert_eq!(refusal[12..14], 503_u16.to_be_bytes());
     drop((first, second));
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -230,6 +231,7 @@ async fn clients_that_send_slowly_take_only_a_share_of_the_memory() {
 
 #[tokio::test]
 async fn a_client_that_says_nothing_over_tls_is_cut_off() {
+    count_only_idle_time();
     let mut settings = settings();
     settings.gateway.server.header_timeout_ms = 600;
     let edge = TlsEdge::start(settings).await;
@@ -237,16 +239,14 @@ async fn a_client_that_says_nothing_over_tls_is_cut_off() {
         let mut silent = edge.connect(alpn).await;
         silent.write_all(begins).await.unwrap();
         silent.flush().await.unwrap();
-        let mut nothing = Vec::new();
-        // The server may close without TLS `close_notify`, which shows as an error.
-        let ended = tokio::time::timeout(LIMIT, silent.read_to_end(&mut nothing)).await;
-        assert!(ended.is_ok(), "{} is still open", begins.escape_ascii());
+        read_to_end(&mut silent).await;
     }
     serves_others(&edge.pipeline).await;
 }
 
 #[tokio::test]
 async fn an_http2_connection_that_only_answers_pings_is_ended() {
+    count_only_idle_time();
     let mut settings = settings();
     settings.gateway.server.idle_timeout_ms = 600;
     let edge = TlsEdge::start(settings).await;
@@ -256,8 +256,7 @@ async fn an_http2_connection_that_only_answers_pings_is_ended() {
         hyper::client::conn::http2::handshake::<_, _, http_body_util::Empty<bytes::Bytes>>(executor, io)
             .await
             .unwrap();
-    let ended = tokio::time::timeout(LIMIT, connection).await;
-    assert!(ended.is_ok(), "still open");
+    let _ = in_time("the server ends the connection", connection).await;
     drop(sender);
 }
 
@@ -269,14 +268,14 @@ async fn a_client_that_never_reads_is_cut_off() {
     let begun = Instant::now();
     // Asks for far more than the socket buffers hold and reads none of it.
     let cut_off = async { while stream.write_all(&requests).await.is_ok() {} };
-    tokio::time::timeout(Duration::from_secs(20), cut_off).await.expect("cut off");
+    in_time("cut off", cut_off).await;
     assert!(begun.elapsed() >= Duration::from_millis(500));
     serves_others(&pipeline).await;
 }
 
 #[tokio::test]
 async fn malformed_requests_are_refused_and_others_served() {
-    let pipeline = with_short_timeouts().await;
+    let pipeline = pipeline().await;
     for junk in [
         &b"\x00\x01\x02\x03\r\n\r\n"[..],
         b"GET\r\n\r\n",
@@ -287,7 +286,7 @@ async fn malformed_requests_are_refused_and_others_served() {
         b"POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n\xff\xfe",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
-        let (answer, _) = raw(pipeline.address(), junk, LIMIT).await;
+        let answer = read_head(&mut send_raw(pipeline.address(), junk).await).await;
         let refused =
             answer.is_empty() || answer.starts_with("HTTP/1.1 4") || answer.starts_with("HTTP/1.1 5");
         assert!(refused, "{} got {answer}", junk.escape_ascii());
@@ -297,10 +296,10 @@ async fn malformed_requests_are_refused_and_others_served() {
 
 #[tokio::test]
 async fn a_compressed_body_is_not_unpacked() {
-    let pipeline = with_short_timeouts().await;
+    let pipeline = pipeline().await;
     let packed = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0xab, 0xae, 5, 0, 0x43, 0xbf, 0xa6, 0xa3, 2, 0, 0, 0];
     let request = raw_post("content-encoding: gzip\r\nconnection: close\r\n", &packed);
-    let (answer, _) = raw(pipeline.address(), &request, LIMIT).await;
+    let answer = raw(pipeline.address(), &request).await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
 }
 
@@ -315,10 +314,10 @@ async fn connections_over_the_bounds_are_refused_with_503() {
         assert_eq!(client.post("/ingest", "{}").await.unwrap().0, 200);
         clients.push(client);
     }
-    let (answer, ended) = raw(pipeline.address(), b"", LIMIT).await;
+    let answer = raw(pipeline.address(), b"").await;
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 1"), "{answer}");
     assert!(answer.contains("x-content-type-options: nosniff"), "{answer}");
-    assert!(ended);
+
     for client in &mut clients {
         assert_eq!(client.post("/ingest", "{}").await.unwrap().0, 200, "those who were there stay");
     }
@@ -333,11 +332,15 @@ async fn requests_over_the_in_flight_limit_are_refused_with_503() {
     stalled.write_all(b"POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n{").await.unwrap();
     let http = Http::new();
     let post = || http.post(pipeline.address(), "/ingest", "{}");
-    let answer = eventually("the stalled request to be in flight", post, |answer| answer.status == 503).await;
+    let answer = until("the stalled request is in flight", async || {
+        let answer = post().await;
+        if answer.status == 503 { Ok(answer) } else { Err(answer) }
+    })
+    .await;
     answer.assert_plain(503, "Service overloaded");
     assert_eq!(answer.header("retry-after"), "1");
     stalled.write_all(b"}").await.unwrap();
-    let (first, _) = read_to_end(&mut stalled, Duration::from_millis(500)).await;
+    let first = read_head(&mut stalled).await;
     assert!(first.starts_with("HTTP/1.1 200"), "{first}");
     assert_eq!(http.post(pipeline.address(), "/ingest", "{}").await.status, 200);
 }

@@ -4,6 +4,7 @@ use http::Method;
 
 use crate::client::{Http, ingest_config, nowhere, pipeline};
 use queuebench_pipeline::ingest;
+use queuebench_waiting::DEADLINE;
 
 #[tokio::test]
 async fn accepted_bodies_get_a_fresh_id() {
@@ -32,7 +33,7 @@ async fn accepted_bodies_get_a_fresh_id() {
     }
     let stats = http.json(to, "/stats").await;
     assert_eq!(stats, serde_json::json!({"TotalReceived":7,"TotalSent":7,"TotalFailed":0}));
-    pipeline.shutdown(std::time::Duration::from_secs(5)).await.unwrap();
+    pipeline.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -67,7 +68,7 @@ async fn health_and_metrics_answer_any_method_and_readiness_follows_the_processo
         assert_eq!(http.request(method, to, "/metrics", "").await.status, 200);
     }
     assert_eq!(http.get(to, "/ready").await.status, 200);
-    let alone = ingest::start(ingest_config(&nowhere().await)).await.unwrap();
+    let alone = ingest::start(ingest_config(&nowhere())).await.unwrap();
     assert_eq!(http.get(alone.address(), "/ready").await.status, 503);
     assert_eq!(http.get(alone.address(), "/health").await.status, 200);
 }
@@ -75,7 +76,7 @@ async fn health_and_metrics_answer_any_method_and_readiness_follows_the_processo
 #[tokio::test]
 async fn without_a_processor_messages_fail_and_are_counted() {
     let http = Http::new();
-    let ingest = ingest::start(ingest_config(&nowhere().await)).await.unwrap();
+    let ingest = ingest::start(ingest_config(&nowhere())).await.unwrap();
     for _ in 0..3 {
         let answer = http.post(ingest.address(), "/ingest", "{}").await;
         answer.assert_plain(503, "Failed to process message");
@@ -92,7 +93,7 @@ async fn a_body_at_the_limit_gets_through_in_plain_http_too() {
     let (pipeline, http) = (pipeline().await, Http::new());
     let mut config = ingest_config(&format!("http://{}", pipeline.processor.address()));
     config.processor.plain = true;
-    config.processor.timeout_ms = 25_000;
+
     let ingest = ingest::start(config).await.unwrap();
     let at_limit = format!(r#"{{"data":"{}"}}"#, "x".repeat((1 << 20) - 11));
     assert_eq!(http.post(ingest.address(), "/ingest", &at_limit).await.status, 200);

@@ -14,6 +14,8 @@ mod gateway;
 mod grpc;
 mod hangs;
 mod hostile;
+#[path = "../common/idle_clock.rs"]
+mod idle_clock;
 mod ingest;
 #[allow(dead_code, reason = "shared with the tests of the client")]
 #[path = "../queue/nats/server.rs"]

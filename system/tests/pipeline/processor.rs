@@ -14,9 +14,11 @@ use queuebench_queue::{
     Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, Submitted,
     SubscribeOptions, Subscriber as _, Token,
 };
+use queuebench_waiting::{DEADLINE, until};
 use tokio::sync::Semaphore;
 
-use crate::client::{Http, eventually, processor_config};
+use crate::client::{Http, processor_config};
+use crate::idle_clock::count_only_idle_time;
 
 fn memory(capacity: usize) -> Memory<queuebench_queue::message::Message> {
     Memory::open(MemoryConfig { capacity, ..MemoryConfig::default() }).unwrap()
@@ -70,11 +72,11 @@ async fn messages_are_accepted_processed_and_counted_once() {
         let answer = http.post(to, "/enqueue", &body(&format!("m-{index}"), "kwh=12.4")).await;
         assert_eq!((answer.status.as_u16(), answer.body.as_str()), (202, ""));
     }
-    let stats = eventually(
-        "processing",
-        || http.json(to, "/stats"),
-        |stats| stats["pool"]["ProcessedCount"] == 39 && stats["queue"]["CurrentSize"] == 0,
-    )
+    let stats = until("processing", async || {
+        let stats = http.json(to, "/stats").await;
+        let is_done = stats["pool"]["ProcessedCount"] == 39 && stats["queue"]["CurrentSize"] == 0;
+        if is_done { Ok(stats) } else { Err(stats) }
+    })
     .await;
     assert_eq!(stats["queue"]["TotalEnqueued"], 39);
     assert_eq!(stats["queue"]["TotalDequeued"], 39);
@@ -100,9 +102,9 @@ async fn messages_are_accepted_processed_and_counted_once() {
     let count = r#"processor_processing_duration_seconds_count{status="success"}"#;
     assert_eq!(http.metric(to, count).await, Some(39.0));
     for name in ["processor_queue_size", "queue_size", "queue_current_size"] {
-        eventually("an empty queue", || http.metric(to, name), |depth| *depth == Some(0.0)).await;
+        until("an empty queue", async || http.metric(to, name).await == Some(0.0)).await;
     }
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -120,7 +122,7 @@ async fn wrong_requests_are_refused_as_the_table_says() {
         assert_eq!(http.request(method, to, "/health", "").await.body, r#"{"healthy":true}"#);
     }
     assert_eq!(http.post(to, "/enqueue", "null").await.status, 202, "no field is required");
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
     let bad = processor::start(ProcessorConfig { queue_type: "rabbit".into(), ..processor_config() }).await;
     assert!(bad.unwrap_err().to_string().starts_with("QUEUE_TYPE is rabbit: memory"));
     let none = processor::start(ProcessorConfig { workers: 0, ..processor_config() }).await;
@@ -146,7 +148,7 @@ async fn a_full_queue_is_503_and_its_bound_is_exact() {
     http.until_processed(to, 10).await;
     assert_eq!(http.post(to, "/enqueue", &body("12", "x")).await.status, 202);
     gate.add_permits(1);
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -169,15 +171,13 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
     for index in 0..20 {
         assert_eq!(http.post(to, "/enqueue", &body(&format!("good-{index}"), "good")).await.status, 202);
     }
-    let stats = eventually(
-        "all ends",
-        || http.json(to, "/stats"),
-        |s| {
-            s["pool"]["ProcessedCount"] == 21
-                && s["pool"]["ErrorCount"] == 3
-                && s["queue"]["CurrentSize"] == 0
-        },
-    )
+    let stats = until("all have ended", async || {
+        let stats = http.json(to, "/stats").await;
+        let is_done = stats["pool"]["ProcessedCount"] == 21
+            && stats["pool"]["ErrorCount"] == 3
+            && stats["queue"]["CurrentSize"] == 0;
+        if is_done { Ok(stats) } else { Err(stats) }
+    })
     .await;
     assert_eq!(stats["queue"]["TotalDequeued"], 24, "retries take nothing out twice");
     let letters: std::collections::BTreeMap<_, _> = processor
@@ -193,7 +193,7 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
     let listing = http.json(to, "/dead-letters").await;
     assert_eq!(listing["dead_letters"].as_array().unwrap().len(), 3);
     assert!(!listing.to_string().contains("bmV2ZXI"), "contents stay inside");
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 /// A processor over two memory queues. It fails the first two attempts at the payload `third`, and retries nothing.
@@ -215,7 +215,7 @@ async fn a_composite_processes_every_message_of_one_id() {
         assert_eq!(http.post(to, "/enqueue", &body("order-7", state)).await.status, 202);
     }
     http.until_processed(to, 3).await;
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -225,9 +225,8 @@ async fn a_composite_processes_a_dead_letter_that_is_sent_again() {
     let mut sent = body("order-7", "third");
     for count in 1..=2 {
         assert_eq!(http.post(to, "/enqueue", &sent).await.status, 202);
-        let ask = || std::future::ready(processor.dead_letters());
         let letter =
-            eventually("a dead letter", ask, |letters| letters.len() == count).await.remove(count - 1);
+            until("a dead letter", async || processor.dead_letters().into_iter().nth(count - 1)).await;
         sent = String::from_utf8(letter.message.payload.to_vec()).unwrap();
     }
     assert_eq!(http.post(to, "/enqueue", &sent).await.status, 202);
@@ -236,7 +235,7 @@ async fn a_composite_processes_a_dead_letter_that_is_sent_again() {
         let names: Vec<_> = letter.message.headers.into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["source", "x-request-id"], "the composite's headers would make it a copy");
     }
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -247,9 +246,9 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let junk = queuebench_queue::message::Message::new(&b"\xff not json"[..]);
     assert_eq!(publisher.publish(junk, Token(1)).await.unwrap(), Submitted::Acknowledged);
     let (http, to) = (Http::new(), processor.address());
-    eventually("a dead letter", || http.json(to, "/stats"), |s| s["pool"]["ErrorCount"] == 1).await;
+    until("a dead letter", async || http.json(to, "/stats").await["pool"]["ErrorCount"] == 1).await;
     assert_eq!(processor.dead_letters()[0].attempts, 0);
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -274,10 +273,10 @@ async fn a_message_that_was_delivered_often_and_never_tried_is_processed() {
     drop(subscriber);
     let processor = processor::start_with(config, Parts::over(queue)).await.unwrap();
     let (http, to) = (Http::new(), processor.address());
-    let is_done = |stats: &serde_json::Value| stats["queue"]["CurrentSize"] == 0;
-    let stats = eventually("an end", || http.json(to, "/stats"), is_done).await;
+    until("an empty queue", async || http.json(to, "/stats").await["queue"]["CurrentSize"] == 0).await;
+    let stats = http.json(to, "/stats").await;
     assert_eq!((&stats["pool"]["processed"], &stats["pool"]["errors"]), (&1.into(), &0.into()));
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
@@ -331,7 +330,7 @@ async fn shutdown_processes_every_acknowledged_message() {
         assert_eq!(http.post(to, "/enqueue", &body(&index.to_string(), "x")).await.status, 202);
     }
     assert_eq!(done.load(Ordering::SeqCst), 0);
-    let (stopped, ()) = tokio::join!(processor.shutdown(Duration::from_secs(10)), async {
+    let (stopped, ()) = tokio::join!(processor.shutdown(DEADLINE), async {
         gate.add_permits(200);
     });
     stopped.unwrap();
@@ -339,8 +338,8 @@ async fn shutdown_processes_every_acknowledged_message() {
 }
 
 #[tokio::test]
-#[ignore = "needs a calm machine"]
-async fn timed_shutdown_is_bounded_and_reports_unfinished_work() {
+async fn shutdown_is_bounded_and_reports_unfinished_work() {
+    count_only_idle_time();
     let gate = Arc::new(Semaphore::new(0));
     let parts = Parts { queue: memory(1000), processing: Gated(gate), dead_letters: None, results: None };
     let processor = processor::start_with(processor_config(), parts).await.unwrap();
@@ -348,7 +347,7 @@ async fn timed_shutdown_is_bounded_and_reports_unfinished_work() {
     for index in 0..7 {
         assert_eq!(http.post(to, "/enqueue", &body(&index.to_string(), "x")).await.status, 202);
     }
-    let begun = std::time::Instant::now();
+    let begun = tokio::time::Instant::now();
     let error = processor.shutdown(Duration::from_millis(300)).await.unwrap_err();
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     assert_eq!(error.to_string(), "memory closed at its deadline with 7 messages unanswered");
@@ -364,5 +363,5 @@ async fn plain_http_has_the_size_limit_of_a_stream() {
         let padded = format!("{:bytes$}", body("m", "x"));
         assert_eq!(http.post(to, "/enqueue", &padded).await.status, status, "{bytes} bytes");
     }
-    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+    processor.shutdown(DEADLINE).await.unwrap();
 }

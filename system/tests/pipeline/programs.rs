@@ -3,14 +3,13 @@
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
 
+use queuebench_waiting::in_time;
 use tempfile::NamedTempFile;
 
-use crate::client::Http;
+use crate::client::{Http, nowhere};
 use crate::common::ChildProcess;
 
-const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const PROGRAMS: [(&str, &str); 4] = [
     ("api-gateway", env!("CARGO_BIN_EXE_api-gateway")),
     ("ingest", env!("CARGO_BIN_EXE_ingest")),
@@ -20,8 +19,13 @@ const PROGRAMS: [(&str, &str); 4] = [
 
 pub(crate) fn command(name: &str) -> Command {
     let path = PROGRAMS.iter().find(|(known, _)| *known == name).expect("a program").1;
-    let mut command = Command::new(path);
-    command.env("BIND_HOST", "127.0.0.1").stdout(Stdio::piped()).stderr(Stdio::null());
+    on_loopback(Command::new(path))
+}
+
+/// Its upstreams are nowhere until a test names them, since their default ports may be somebody else's.
+fn on_loopback(mut command: Command) -> Command {
+    command.env("BIND_HOST", "127.0.0.1").env("INGEST_URL", nowhere()).env("PROCESSOR_URL", nowhere());
+    command.stdout(Stdio::piped()).stderr(Stdio::null());
     command
 }
 
@@ -39,8 +43,7 @@ fn command_with_open_files(name: &str, limit: u32) -> Command {
     let program = command(name);
     let mut command = Command::new("sh");
     command.args(["-c", &format!("ulimit -Sn {limit} && exec \"$0\" \"$@\"")]).arg(program.get_program());
-    command.env("BIND_HOST", "127.0.0.1").stdout(Stdio::piped()).stderr(Stdio::null());
-    command
+    on_loopback(command)
 }
 
 /// A running program; killed when the test ends.
@@ -100,7 +103,7 @@ impl Running {
     }
 
     pub(crate) async fn ended(&mut self) -> ExitStatus {
-        self.child.ended(EXIT_TIMEOUT).await
+        self.child.ended().await
     }
 
     /// Sends SIGTERM and asserts a clean exit.
@@ -169,7 +172,7 @@ async fn the_soft_limit_on_open_files_does_not_bound_the_connections() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("patient.toml");
     // None of the connections may end before the last one is there.
-    std::fs::write(&path, "[ingest.server]\nheader_timeout_ms = 120000\n").unwrap();
+    std::fs::write(&path, "[ingest.server]\nheader_timeout_ms = 600000\n").unwrap();
     let mut command = command_with_open_files("ingest", LIMIT);
     command.env("INGEST_PORT", "0").arg("--config").arg(path);
     let ingest = Running::start(&mut command);
@@ -178,8 +181,8 @@ async fn the_soft_limit_on_open_files_does_not_bound_the_connections() {
         open.push(tokio::net::TcpStream::connect(ingest.address()).await.unwrap());
     }
     let http = Http::new();
-    let answer = tokio::time::timeout(Duration::from_secs(30), http.get(ingest.address(), "/health")).await;
-    assert_eq!(answer.expect("it still accepts connections").status, 200);
+    let answer = in_time("it still accepts connections", http.get(ingest.address(), "/health")).await;
+    assert_eq!(answer.status, 200);
     let connections = http.metric(ingest.address(), r#"http_connections{tls="false"}"#).await;
     assert!(connections > Some(f64::from(LIMIT * 2)), "{connections:?}");
 }
@@ -193,10 +196,9 @@ async fn a_program_that_waits_for_its_broker_ends_when_asked() {
         let mut command = command("processor");
         command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, address);
         let mut waiting = ChildProcess::spawn(&mut command);
-        let _connection =
-            tokio::time::timeout(Duration::from_secs(60), silent.accept()).await.unwrap().unwrap();
+        let _connection = in_time("it connects", silent.accept()).await.unwrap();
         waiting.signal("-TERM");
-        let ended = waiting.ended(EXIT_TIMEOUT).await;
+        let ended = waiting.ended().await;
         assert!(ended.success(), "{queue_type}: {ended}");
     }
 }

@@ -7,12 +7,13 @@ use parking_lot::Mutex;
 use queuebench_pipeline::config::{IngestConfig, ProcessorConfig, Resolver, ServerConfig, UpstreamConfig};
 use queuebench_pipeline::processor::{self, Processor};
 use queuebench_pipeline::{gateway, ingest};
+use queuebench_waiting::until;
 
-use crate::client::{Http, eventually, gateway_config, ingest_config, processor_config};
+use crate::client::{Http, gateway_config, ingest_config, processor_config, server_config, upstream};
 
 /// Loopback addresses differ as those of pods do; the port is the same for all.
 async fn processor_at(host: IpAddr, port: u16) -> Processor {
-    let server = ServerConfig { host, port, ..ServerConfig::loopback() };
+    let server = ServerConfig { host, port, ..server_config() };
     processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap()
 }
 
@@ -31,14 +32,13 @@ async fn processors_that_are_added_under_one_name_share_the_work() {
                 async move { Ok(found) }
             }),
             resolve_interval_ms: 20,
-            timeout_ms: 30_000,
-            ..UpstreamConfig::to(&format!("http://processors.test:{port}"))
+            ..upstream(&format!("http://processors.test:{port}"))
         }
     };
     let config = IngestConfig { processor: to_processors(), ..ingest_config("") };
     let ingest = ingest::start(config).await.unwrap();
     let mut config = gateway_config(&format!("http://{}", ingest.address()), "");
-    config.ingest.timeout_ms = 30_000;
+
     config.processor = to_processors();
     let (gateway, http) = (gateway::start(config).await.unwrap(), Http::new());
     let mut sent = 0;
@@ -61,19 +61,18 @@ async fn processors_that_are_added_under_one_name_share_the_work() {
     for path in ["/ingest", "/enqueue"] {
         for processor in &processors {
             let before = taken(processor).await;
-            let until = std::time::Instant::now() + std::time::Duration::from_secs(30);
-            while taken(processor).await == before {
-                assert!(std::time::Instant::now() < until, "{path} reaches not all of them");
+            until(&format!("{path} reaches each of them"), async || {
                 post(path).await;
-            }
+                taken(processor).await > before
+            })
+            .await;
         }
     }
     let total = post("/ingest").await;
-    let status = eventually(
-        "everything to be processed",
-        || http.json(gateway.address(), "/api/v1/status"),
-        |status| status["processor"]["stats"]["pool"]["ProcessedCount"] == total,
-    )
+    let status = until("everything is processed", async || {
+        let status = http.json(gateway.address(), "/api/v1/status").await;
+        if status["processor"]["stats"]["pool"]["ProcessedCount"] == total { Ok(status) } else { Err(status) }
+    })
     .await;
     assert_eq!(status["processor"]["stats"]["pool"]["workers"], 12, "{status}");
 
@@ -82,8 +81,7 @@ async fn processors_that_are_added_under_one_name_share_the_work() {
     let addresses =
         format!(r#"upstream_addresses{{service="processor",target="http://processors.test:{port}"}}"#);
     for service in [gateway.address(), ingest.address()] {
-        eventually("it to be forgotten", || http.metric(service, &addresses), |count| *count == Some(2.0))
-            .await;
+        until("it is forgotten", async || http.metric(service, &addresses).await == Some(2.0)).await;
     }
     let before = taken(&processors[0]).await;
     for _ in 0..10 {

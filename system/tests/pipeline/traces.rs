@@ -9,8 +9,9 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use queuebench_waiting::until;
 
-use crate::client::{Http, eventually, nowhere};
+use crate::client::{Http, nowhere};
 use crate::common::{collector::receiver, listen};
 use crate::programs::Running;
 
@@ -118,11 +119,11 @@ async fn timed_a_collector_that_never_answers_holds_up_no_shutdown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_traces_are_one_line_of_the_log_however_many_they_are() {
     let environment = [("PROCESSOR_PORT", "0"), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
-    let mut processor = start("processor", &nowhere().await, &environment);
+    let mut processor = start("processor", &nowhere(), &environment);
     let http = Http::new();
     let lines = |processor: &Running| processor.log().matches("traces are lost").count();
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
-    eventually("a warning", async || lines(&processor), |count| *count == 1).await;
+    until("a warning", async || lines(&processor) == 1).await;
     // This one is lost when the processor ends.
     assert_eq!(http.post(processor.address(), "/enqueue", "{}").await.status, 202);
     processor.stop().await;

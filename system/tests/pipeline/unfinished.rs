@@ -1,22 +1,21 @@
 //! Incomplete gRPC messages use at most one client's share of the memory budget, and time out.
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use queuebench_pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
 use queuebench_pipeline::{grpc, processor};
+use queuebench_waiting::{in_time, until};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tower::ServiceExt as _;
 
-use crate::client::{eventually, processor_config};
-use crate::grpc::{channel, config, request};
-
-const LIMIT: Duration = Duration::from_secs(20);
+use crate::client::{grpc_config as config, processor_config};
+use crate::grpc::{channel, request};
+use crate::idle_clock::count_only_idle_time;
 
 /// A call that sends these bytes and then stalls without ending the stream.
 fn unfinished(method: &str, begin: Bytes) -> http::Request<tonic::body::Body> {
@@ -30,7 +29,7 @@ async fn incomplete_messages_use_at_most_a_share_of_the_budget() {
     let processor = processor::start(processor_config()).await.unwrap();
     let mut config = config(&format!("http://{}", processor.address()));
     config.http.max_in_flight_bytes = 1 << 20;
-    config.http.body_timeout_ms = 120_000;
+
     let server = grpc::start(config).await.unwrap();
     let mut client = IngestServiceClient::new(channel(&server).await);
     let large = || request(&[7; 100_000]);
@@ -47,35 +46,29 @@ async fn incomplete_messages_use_at_most_a_share_of_the_budget() {
     }
     // Five of them fit into half the budget.
     for _ in 0..15 {
-        let refused = tokio::time::timeout(LIMIT, calls.join_next()).await.expect("one more is refused");
+        let refused = in_time("one more is refused", calls.join_next()).await;
         let refused = refused.unwrap().unwrap().unwrap();
         assert_eq!(refused.headers()["grpc-status"], "13");
     }
     client.ingest(request(b"small")).await.unwrap();
     // Bytes still in transit are not charged yet, so send more.
-    let began = Instant::now();
-    let refused = loop {
+    let refused = until("large messages find no room", async || {
         calls.spawn(hostile.clone().oneshot(unfinished("Ingest", begin.clone())));
-        if let Err(refused) = client.ingest(large()).await {
-            break refused;
-        }
-        assert!(began.elapsed() < LIMIT, "large messages still find room");
-    };
+        client.ingest(large()).await.err()
+    })
+    .await;
     assert_eq!(refused.message(), "failed to process message: service overloaded");
     assert_eq!(refused.metadata().get("grpc-retry-pushback-ms").unwrap(), "1000");
     calls.shutdown().await;
-    let again = || {
-        let mut client = client.clone();
-        async move { client.ingest(large()).await }
-    };
-    eventually("the budget of disconnected clients", again, Result::is_ok).await.unwrap();
+    until("the budget of disconnected clients is free", async || client.ingest(large()).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn incomplete_messages_time_out_but_an_idle_stream_stays_open() {
+    count_only_idle_time();
     let processor = processor::start(processor_config()).await.unwrap();
     let mut config = config(&format!("http://{}", processor.address()));
-    config.http.body_timeout_ms = 300;
+    config.http.body_timeout_ms = 150;
     let server = grpc::start(config).await.unwrap();
     let channel = channel(&server).await;
     let (messages, sent) = mpsc::unbounded_channel();
@@ -90,7 +83,7 @@ async fn incomplete_messages_time_out_but_an_idle_stream_stays_open() {
             ("IngestStream", b"\0\0\0\0\x04\x0a\x02"),
         ] {
             let call = channel.clone().oneshot(unfinished(method, Bytes::from_static(begin)));
-            let ended = tokio::time::timeout(LIMIT, call).await.expect("its end").unwrap();
+            let ended = in_time("its end", call).await.unwrap();
             assert_eq!(ended.headers()["grpc-status"], "13", "{method} {}", begin.escape_ascii());
         }
         messages.send(request(b"x")).unwrap();
