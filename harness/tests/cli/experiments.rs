@@ -1,5 +1,6 @@
 //! One load means the same as flags, as a sweep's point and in `--dry-run`.
 
+use queuebench_waiting::block_until;
 use serde_json::Value;
 
 use super::*;
@@ -115,10 +116,10 @@ fn an_interrupted_trial_of_several_shards_is_kept() {
     let mut run = command(dir.path(), &words(flags));
     let run = run.stdout(Stdio::piped()).stderr(std::fs::File::create(&said).unwrap()).spawn().unwrap();
     let said = || std::fs::read_to_string(&said).unwrap();
-    wait_until("the load runs", || logs(dir.path()).contains("trial 1: steady"));
+    block_until("the load runs", || logs(dir.path()).contains("trial 1: steady"));
     assert!(!said().contains("trial 1: steady"), "a trial has one line, at its end: {}", said());
     signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(60)), 130);
+    assert_exit(&finish(run), 130);
     let acknowledged = record(dir.path())["subjects"][0]["trials"][0]["delivery"]["acknowledged"].as_u64();
     assert!(acknowledged > Some(0) && !said().contains("stream not found"), "{}", said());
 }

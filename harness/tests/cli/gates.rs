@@ -1,5 +1,7 @@
 //! Gates on a run, and those that `report` checks afterwards.
 
+use queuebench_waiting::block_until;
+
 use super::*;
 
 #[test]
@@ -44,11 +46,11 @@ fn a_gate_that_is_not_decided_gets_more_trials_and_fails_if_it_is_strict() {
 
     let against = ["--baseline", "base/latest", "--gate", GATE];
     let run = start(dir.path(), &[&COMPARE[..], &against, &["--trials", "auto", "--budget", "10m"]].concat());
-    wait_until("the gate gets a further round", || {
+    block_until("the gate gets a further round", || {
         logs(dir.path()).contains("still inconclusive: the gate ")
     });
     signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(120)), 130);
+    assert_exit(&finish(run), 130);
 
     let report =
         |flags: &[&str]| queuebench(dir.path(), &[&["report", "reports/runs/latest"], flags].concat());

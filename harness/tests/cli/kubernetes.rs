@@ -8,15 +8,13 @@ use std::env::var;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::nats::{Streams, complete_phase, has_warning, light_load};
-use super::process::wait_for;
 use super::{assert_exit, assert_fails, command, finish, record, signal, text, with_profile, words};
 use crate::folder::Folder;
-
-const LIMIT: Duration = Duration::from_secs(240);
 
 /// A namespace that admits only restricted pods, with NATS in a pod and its password in a Secret. The program runs as a
 /// user with the documented rights.
@@ -118,20 +116,12 @@ impl Drop for Namespace {
     }
 }
 
-/// Each look starts `kubectl`, so it is taken once a second.
-fn poll(what: &str, condition: impl Fn() -> bool) {
-    wait_for(what, LIMIT, || {
-        std::thread::sleep(Duration::from_secs(1));
-        condition()
-    });
-}
-
 #[test]
 #[ignore = "needs Kubernetes"]
 fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
     let namespace = Namespace::create("5s");
     let measure = || {
-        let run = finish(namespace.begin("--shards 4"), LIMIT);
+        let run = finish(namespace.begin("--shards 4"));
         assert_exit(&run, 0);
         namespace.assert_clean();
         let record = record(namespace.dir.path());
@@ -158,18 +148,18 @@ fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
 fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2 --trials 2");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     let first = namespace.streams();
     // The first shard owns the topic.
     let pod = namespace.kubectl("get pods -l batch.kubernetes.io/job-completion-index=0 -o name");
     namespace.kubectl(&format!("delete {pod}"));
     // The first trial's stream may outlast its pod.
-    poll("the second trial begins", || {
+    block_until("the second trial begins", || {
         let streams = namespace.streams();
         streams.have_load() && streams.name() != first.name()
     });
     signal(run.id(), Signal::INT);
-    assert_fails(&finish(run, LIMIT), 130, &format!("nats trial 1: {}", pod.trim().replace('/', " ")));
+    assert_fails(&finish(run), 130, &format!("nats trial 1: {}", pod.trim().replace('/', " ")));
     let trial = &record(namespace.dir.path())["subjects"][0]["trials"][0];
     assert_eq!(json!([trial["index"], trial["delivery"]["lost"]]), json!([1, 0]));
     namespace.assert_clean();
@@ -180,9 +170,9 @@ fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() 
 fn a_single_pod_that_is_deleted_hands_over_what_it_measured() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     namespace.kubectl("delete pods -l batch.kubernetes.io/job-completion-index=0");
-    assert_fails(&finish(run, LIMIT), 1, "ended the run early: it was deleted or evicted");
+    assert_fails(&finish(run), 1, "ended the run early: it was deleted or evicted");
     let delivery = &record(namespace.dir.path())["subjects"][0]["trials"][0]["delivery"];
     assert!(delivery["lost"] == 0 && delivery["received"].as_u64() > Some(50), "{delivery}");
     namespace.assert_clean();
@@ -193,14 +183,14 @@ fn a_single_pod_that_is_deleted_hands_over_what_it_measured() {
 fn a_job_that_is_deleted_while_its_runner_is_away_removes_its_topic() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("--runner-timeout 1h");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     signal(run.id(), Signal::STOP);
     // By then the agent has left.
     std::thread::sleep(Duration::from_secs(12));
     namespace.kubectl("delete jobs --all");
-    poll("the topic is removed", || namespace.streams().are_gone());
+    block_until("the topic is removed", || namespace.streams().are_gone());
     signal(run.id(), Signal::KILL);
-    finish(run, LIMIT);
+    finish(run);
 }
 
 #[test]
@@ -210,11 +200,11 @@ fn long_check_a_run_is_fetched_whole_after_its_runner_was_away_for_five_minutes(
     let address = namespace.kubectl("get pod nats -o jsonpath={.status.podIP}");
     namespace.kubectl(&format!("create secret generic address --from-literal NATS_URL={address}:4222"));
     let run = namespace.begin_with("--backends nats --at nats --secret address");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     signal(run.id(), Signal::STOP);
     std::thread::sleep(Duration::from_secs(300));
     signal(run.id(), Signal::KILL);
-    let said = text(&finish(run, LIMIT).stderr);
+    let said = text(&finish(run).stderr);
     let mut fetch = command(namespace.dir.path(), &super::ssh::one_host::printed(&said, "fetch"));
     assert_exit(&fetch.env("KUBECONFIG", "kubeconfig").output().unwrap(), 0);
     complete_phase(&record(namespace.dir.path())["subjects"][0], 8_000);
@@ -226,14 +216,14 @@ fn long_check_a_run_is_fetched_whole_after_its_runner_was_away_for_five_minutes(
 fn a_pod_names_the_outage_of_a_broker_that_is_paused() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     for signal in ["STOP", "CONT"] {
         std::thread::sleep(Duration::from_secs(3));
         namespace.kubectl(&format!("exec nats -- killall -{signal} nats-server"));
     }
     std::thread::sleep(Duration::from_secs(3));
     signal(run.id(), Signal::INT);
-    let run = finish(run, LIMIT);
+    let run = finish(run);
     assert_exit(&run, 130);
     assert!(text(&run.stdout).contains("nats was unavailable for"), "{}", text(&run.stdout));
     namespace.assert_clean();
@@ -244,10 +234,10 @@ fn a_pod_names_the_outage_of_a_broker_that_is_paused() {
 fn a_killed_runner_leaves_no_load_no_topic_and_no_running_pod() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2");
-    poll("the load begins", || namespace.streams().have_load());
+    block_until("the load begins", || namespace.streams().have_load());
     signal(run.id(), Signal::KILL);
-    finish(run, LIMIT);
-    poll("the topic is removed", || namespace.streams().are_gone());
+    finish(run);
+    block_until("the topic is removed", || namespace.streams().are_gone());
     namespace.kubectl("wait jobs --all --for condition=Complete --timeout 4m");
 }
 
@@ -260,20 +250,20 @@ fn pods_that_cannot_start_or_are_throttled_are_named() {
         ("securityContext: { runAsUser: 0 }", "violates PodSecurity"),
     ] {
         namespace.set_template(of_pod, "");
-        assert_fails(&finish(namespace.begin("--start-timeout 6s"), LIMIT), 1, wanted);
+        assert_fails(&finish(namespace.begin("--start-timeout 6s")), 1, wanted);
     }
 
     namespace.set_template("", "limits: { cpu: 100m }");
     namespace
         .write("quick.toml", &light_load("2s").replace("'open', rate = '400/s'", "'closed', in_flight = 64"));
-    assert_fails(&finish(namespace.begin_with("--backends null"), LIMIT), 0, "pod queuebench-");
+    assert_fails(&finish(namespace.begin_with("--backends null")), 0, "pod queuebench-");
     let record = record(namespace.dir.path());
     assert!(has_warning(&record, "was throttled by its CPU limit"), "{}", record["warnings"]);
     assert_eq!(record["subjects"][0]["trials"][0]["phases"][0]["load_verdict"], "generator-limited");
 
     namespace.image = "localhost/absent:local".to_owned();
     namespace.write("pod.yaml", "spec: { containers: [{ name: shard, imagePullPolicy: Never }] }");
-    assert_fails(&finish(namespace.begin(""), LIMIT), 1, "cannot run: ErrImageNeverPull");
+    assert_fails(&finish(namespace.begin("")), 1, "cannot run: ErrImageNeverPull");
     namespace.assert_clean();
 }
 
@@ -286,7 +276,7 @@ fn four_pods_lose_nothing_on_other_servers() {
         let namespace = Namespace::create("3s");
         let backend = server.split('=').next().unwrap();
         assert_exit(
-            &finish(namespace.begin_with(&format!("--shards 4 --backends {backend} --at {server}")), LIMIT),
+            &finish(namespace.begin_with(&format!("--shards 4 --backends {backend} --at {server}"))),
             0,
         );
         complete_phase(&record(namespace.dir.path())["subjects"][0], 1_200);

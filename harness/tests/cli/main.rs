@@ -52,8 +52,10 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use queuebench_waiting::block_until;
+
 use folder::Folder;
-use process::{finish, is_running, shards_of, signal, start, wait_until};
+use process::{finish, is_running, shards_of, signal, start};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_queuebench");
 
@@ -431,9 +433,9 @@ fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
     let dir = with_profile(&QUICK.replace("300ms", "1h"));
     let run = start(dir.path(), &COMPARE);
     let pid = run.id();
-    wait_until("the load has begun", || !shards_of(pid).is_empty());
+    block_until("the load has begun", || !shards_of(pid).is_empty());
     signal(pid, rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(60)), 130);
+    assert_exit(&finish(run), 130);
     assert_eq!(record(dir.path())["partial"], true);
 }
 
@@ -441,11 +443,11 @@ fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
 fn a_trial_that_somebody_else_stops_passes_no_gate() {
     let dir = with_profile(&QUICK.replace("300ms", "1h"));
     let run = start(dir.path(), &[&COMPARE[..], &words("--trials 1 --gate p95<60s")].concat());
-    wait_until("the load has begun", || !shards_of(run.id()).is_empty());
+    block_until("the load has begun", || !shards_of(run.id()).is_empty());
     // Before it catches signals, this would kill it.
     std::thread::sleep(Duration::from_millis(500));
     signal(shards_of(run.id())[0], rustix::process::Signal::TERM);
-    assert_exit(&finish(run, Duration::from_secs(60)), 1);
+    assert_exit(&finish(run), 1);
 }
 
 #[test]
@@ -454,9 +456,9 @@ fn under_nohup_a_run_outlives_its_terminal() {
     let mut nohup = Command::new("nohup");
     nohup.arg(PROGRAM).args(COMPARE).current_dir(dir.path()).env_remove("QUEUEBENCH_REQUIRE");
     let run = nohup.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
-    wait_until("the run has begun", || dir.path().join("reports/runs").exists());
+    block_until("the run has begun", || dir.path().join("reports/runs").exists());
     signal(run.id(), rustix::process::Signal::HUP);
-    assert_exit(&finish(run, Duration::from_secs(60)), 0);
+    assert_exit(&finish(run), 0);
 }
 
 #[test]
@@ -471,11 +473,11 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
         let mut folders = entries.map(|e| e.path()).filter(|p| p.join("result.json").is_file());
         folders.next()
     };
-    wait_until("a trial is recorded", || partial().is_some() && !shards_of(pid).is_empty());
+    block_until("a trial is recorded", || partial().is_some() && !shards_of(pid).is_empty());
     let shards = shards_of(pid);
     run.kill().expect("the child is killed");
     run.wait().expect("it ends");
-    wait_until("no shard is left", || shards.iter().all(|&shard| !is_running(shard)));
+    block_until("no shard is left", || shards.iter().all(|&shard| !is_running(shard)));
     let folder = partial().expect("the partial folder is there");
     assert!(folder.to_string_lossy().ends_with(".partial"), "{}", folder.display());
     assert_exit(&queuebench(dir.path(), &["report", &folder.to_string_lossy()]), 0);

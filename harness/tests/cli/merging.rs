@@ -3,18 +3,14 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
-use std::time::Duration;
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::nats::{Nats, complete_phase, has_warning, light_load};
-use super::{
-    assert_exit, assert_fails, command, finish, queuebench, signal, start, wait_until, with_profile, words,
-};
+use super::{assert_exit, assert_fails, command, finish, queuebench, signal, start, with_profile, words};
 use crate::folder::Folder;
-
-const LIMIT: Duration = Duration::from_secs(120);
 
 /// A folder with `spec.json`.
 fn planned(subject: &str, duration: &str) -> Folder {
@@ -41,7 +37,7 @@ fn json_in(dir: &Path, file: &str) -> Value {
 fn shards_that_ran_one_after_the_other_give_the_rate_that_the_subject_saw() {
     let dir = planned("null", "500ms");
     for (index, out) in [(0, "a"), (1, "b")] {
-        assert_exit(&finish(shard(dir.path(), index, out), LIMIT), 0);
+        assert_exit(&finish(shard(dir.path(), index, out)), 0);
     }
     assert_fails(&merge(dir.path(), "b a"), 0, "s apart");
     let run = json_in(dir.path(), "whole/result.json");
@@ -65,7 +61,7 @@ fn shards_that_ran_one_after_the_other_give_the_rate_that_the_subject_saw() {
 #[test]
 fn shards_of_an_edited_plan_are_refused() {
     let dir = planned("null", "100ms");
-    assert_exit(&finish(shard(dir.path(), 0, "a"), LIMIT), 0);
+    assert_exit(&finish(shard(dir.path(), 0, "a")), 0);
     assert_fails(&merge(dir.path(), "a a"), 1, "shard 0 of 2 was given twice");
     let spec = json_in(dir.path(), "spec.json");
     for (key, value, what) in
@@ -74,7 +70,7 @@ fn shards_of_an_edited_plan_are_refused() {
         let mut edited = spec.clone();
         *edited.pointer_mut(key).unwrap() = value;
         std::fs::write(dir.path().join("spec.json"), edited.to_string()).unwrap();
-        assert_exit(&finish(shard(dir.path(), 1, "b"), LIMIT), 0);
+        assert_exit(&finish(shard(dir.path(), 1, "b")), 0);
         assert_fails(&merge(dir.path(), "a b"), 1, what);
     }
 }
@@ -85,7 +81,7 @@ fn an_index_that_runs_twice_is_not_blamed_on_the_server() {
     let nats = Nats::start();
     let dir = planned(&format!("nats {}", nats.at()), "2m");
     let first = shard(dir.path(), 1, "first");
-    wait_until("the first copy sends", || nats.streams().have_load());
+    block_until("the first copy sends", || nats.streams().have_load());
     let mut second = shard(dir.path(), 1, "second");
     let mut events = BufReader::new(second.stdout.take().unwrap()).lines();
     events.find(|line| {
@@ -93,7 +89,7 @@ fn an_index_that_runs_twice_is_not_blamed_on_the_server() {
     });
     for (copy, out) in [(second, "second"), (first, "first")] {
         signal(copy.id(), Signal::TERM);
-        assert_fails(&finish(copy, LIMIT), 1, "shard 1 ran twice");
+        assert_fails(&finish(copy), 1, "shard 1 ran twice");
         assert_fails(&merge(dir.path(), out), 1, "shard 1 ran twice");
     }
 }
@@ -112,7 +108,7 @@ fn a_shard_whose_orders_end_stops_its_load() {
                 .lines()
                 .find(|it| it.as_ref().unwrap().contains("progress"));
         }
-        assert_fails(&finish(shard, LIMIT), 130, "closed its channel of commands");
+        assert_fails(&finish(shard), 130, "closed its channel of commands");
         let record = &json_in(dir.path(), "a/trial.json")["record"];
         assert_eq!(record["partial"], true);
         assert_eq!(record["trial"]["phases"].as_array().unwrap().len(), usize::from(has_begun));

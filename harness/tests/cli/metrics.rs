@@ -8,15 +8,14 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use queuebench_waiting::{DEADLINE, block_until};
 use serde_json::Value;
 
 use crate::{
-    COMPARE, QUICK, assert_exit, assert_fails, finish, queuebench, record, start, text, wait_until,
-    with_profile, words,
+    COMPARE, QUICK, assert_exit, assert_fails, finish, queuebench, record, start, text, with_profile, words,
 };
 
 pub(super) const FLAG: &str = "--metrics 127.0.0.1:0";
-const LIMIT: Duration = Duration::from_secs(120);
 
 /// The values of one scrape, by name and labels.
 pub(super) type Scrape = BTreeMap<String, f64>;
@@ -34,7 +33,7 @@ fn address_of(run: &mut Child) -> String {
 /// The whole response; `None` once nothing listens.
 fn request(address: &str, line: &str) -> Option<String> {
     let mut socket = TcpStream::connect(address).ok()?;
-    socket.set_read_timeout(Some(LIMIT)).expect("not zero");
+    socket.set_read_timeout(Some(DEADLINE)).expect("not zero");
     write!(socket, "{line} HTTP/1.1\r\nHost: test\r\n\r\n").ok()?;
     let mut response = String::new();
     socket.read_to_string(&mut response).ok().filter(|length| *length > 0).map(|_| response)
@@ -47,7 +46,7 @@ fn exposition(address: &str) -> Option<String> {
 /// Scrapes until the run ends, and checks that no counter goes back.
 pub(super) fn scrape_until_end(mut run: Child) -> (Output, Vec<Scrape>) {
     let address = address_of(&mut run);
-    let ending = std::thread::spawn(|| finish(run, LIMIT));
+    let ending = std::thread::spawn(|| finish(run));
     let mut scrapes: Vec<Scrape> = Vec::new();
     while let Some(body) = exposition(&address) {
         let samples =
@@ -203,14 +202,14 @@ fn prometheus_gets_the_last_counts_and_the_p95() {
     let dir = with_profile(&QUICK.replace("300ms", "1s"));
     let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).unwrap().to_string();
     let prometheus = Prometheus::start(dir.path(), &address);
-    wait_until("Prometheus scrapes", || prometheus.ask("up").is_some());
+    block_until("Prometheus scrapes", || prometheus.ask("up").is_some());
     let flags = ["--trials", "1", "--metrics", &address];
     assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &flags].concat()), 0);
 
     let record = record(dir.path());
     for (name, sum) in of_records(std::slice::from_ref(&record)) {
         let query = format!("last_over_time({name}[5m])");
-        wait_until(&format!("{name} is {sum}"), || prometheus.ask(&query) == Some(sum));
+        block_until(&format!("{name} is {sum}"), || prometheus.ask(&query) == Some(sum));
     }
     for phase in record["subjects"][0]["trials"][0]["phases"].as_array().unwrap() {
         for kind in ["response", "end_to_end"] {
@@ -237,12 +236,12 @@ fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
     assert!(request(&address, "GET /").unwrap().starts_with("HTTP/1.1 404"));
     assert_eq!((&idle[0]).read(&mut [0]).unwrap(), 0);
     let mut body = String::new();
-    wait_until("the load runs", || {
+    block_until("the load runs", || {
         body = exposition(&address).unwrap();
         body.contains(r#"backlog_messages{subject="a \"b\" \\","#)
     });
     crate::signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, LIMIT), 130);
+    assert_exit(&finish(run), 130);
     fs::write(dir.path().join("metrics"), body).unwrap();
     let file = fs::File::open(dir.path().join("metrics")).unwrap();
     let checked = Command::new("promtool").args(["check", "metrics"]).stdin(file).output().unwrap();

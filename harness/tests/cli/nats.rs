@@ -2,9 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use queuebench_testcontainers::{Running, Server, StartOptions, Via};
+use queuebench_waiting::DEADLINE;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -28,7 +28,7 @@ impl Nats {
     pub(super) fn streams(&self) -> Streams {
         let url = self.server.monitoring_url().expect("our own server has one");
         let mut socket = TcpStream::connect(url.trim_start_matches("http://")).expect("it listens");
-        socket.set_read_timeout(Some(Duration::from_secs(60))).expect("not zero");
+        socket.set_read_timeout(Some(DEADLINE)).expect("not zero");
         write!(socket, "GET /{} HTTP/1.0\r\n\r\n", Streams::PATH).expect("it reads");
         let mut answer = String::new();
         socket.read_to_string(&mut answer).expect("it answers");

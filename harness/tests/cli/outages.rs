@@ -5,12 +5,11 @@ use std::net::TcpStream;
 use std::process::Child;
 use std::time::Duration;
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 
 use crate::process::children_of;
-use crate::{
-    assert_exit, finish, page, record, shards_of, signal, start, text, wait_until, with_profile, words,
-};
+use crate::{assert_exit, finish, page, record, shards_of, signal, start, text, with_profile, words};
 
 const PROFILE: &str = "name = 'steady'\ntrials = 1\nworkload.payload = '128B'\n\
                        phase = [{ name = 'steady', model = 'open', rate = '200/s', duration = '7s' }]";
@@ -54,13 +53,13 @@ fn timed_a_frozen_broker_is_named_with_its_outage_and_a_frozen_shard_is_not() {
     let at = lines.next().expect("an address").expect("text").replacen(' ', "=", 1);
     let run =
         start(dir.path(), &words(&format!("compare queues --backends redis --profile quick.toml --at {at}")));
-    wait_until("the load runs", || messages_added(&at) > 200);
+    block_until("the load runs", || messages_added(&at) > 200);
 
     let (began, frozen_s) = freeze(children_of(up.0.id())[0]);
     std::thread::sleep(PAUSE);
     freeze(shards_of(run.id())[0]);
 
-    let run = finish(run, Duration::from_secs(60));
+    let run = finish(run);
     assert_exit(&run, 0);
     assert!(text(&run.stderr).contains("connecting to redis"), "{}", text(&run.stderr));
     let found = &record(dir.path())["conclusion"]["subjects"][0]["outages"];
@@ -83,11 +82,11 @@ fn long_check_a_broker_that_is_frozen_beyond_the_load_is_unavailable_and_not_onl
     let at = lines.next().expect("an address").expect("text").replacen(' ', "=", 1);
     let run =
         start(dir.path(), &words(&format!("compare queues --backends redis --profile quick.toml --at {at}")));
-    wait_until("the load runs", || messages_added(&at) > 200);
+    block_until("the load runs", || messages_added(&at) > 200);
     let server = children_of(up.0.id())[0];
     signal(server, Signal::STOP);
     std::thread::sleep(Duration::from_secs(14));
     signal(server, Signal::CONT);
-    let said = text(&finish(run, Duration::from_secs(120)).stdout);
+    let said = text(&finish(run).stdout);
     assert!(said.contains("redis was unavailable for ") && !said.contains("delivered nothing"), "{said}");
 }

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use queuebench_waiting::block_until;
 
 use super::command;
 
@@ -19,7 +21,7 @@ pub(super) fn signal(pid: u32, signal: rustix::process::Signal) {
 pub(super) fn keep_pausing(pid: u32, pause: Duration) {
     use rustix::process::{Pid, Signal, kill_process};
     let process = Pid::from_raw(i32::try_from(pid).expect("a process id")).expect("not zero");
-    wait_until("the paused process ends", || {
+    block_until("the paused process ends", || {
         // It may end at any moment, so a signal may fail.
         for signal in [Signal::STOP, Signal::CONT] {
             let _ = kill_process(process, signal);
@@ -29,10 +31,10 @@ pub(super) fn keep_pausing(pid: u32, pause: Duration) {
     });
 }
 
-pub(super) fn finish(run: Child, limit: Duration) -> Output {
+pub(super) fn finish(run: Child) -> Output {
     let pid = run.id();
     let waiting = std::thread::spawn(move || run.wait_with_output().expect("it ends"));
-    wait_for("the program ends", limit, || waiting.is_finished() || !is_running(pid));
+    block_until("the program ends", || waiting.is_finished() || !is_running(pid));
     waiting.join().expect("the waiting thread does not panic")
 }
 
@@ -62,16 +64,4 @@ pub(super) fn children_of(pid: u32) -> Vec<u32> {
 
 pub(super) fn is_running(pid: u32) -> bool {
     queuebench_os::process::by_pid(pid.cast_signed()).is_some_and(|it| !it.has_ended)
-}
-
-pub(super) fn wait_until(what: &str, condition: impl FnMut() -> bool) {
-    wait_for(what, Duration::from_secs(60), condition);
-}
-
-pub(super) fn wait_for(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + limit;
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited {limit:?} until {what}");
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
 }

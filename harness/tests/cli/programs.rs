@@ -1,5 +1,6 @@
 //! Users' own programs as subjects. They need Python, and no framework.
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -119,7 +120,7 @@ fn each_lie_is_counted_and_judged_by_the_stated_promise() {
         (start(dir.path(), &RUN), dir)
     });
     for ((run, dir), (lie, _, counts, code)) in runs.into_iter().zip(cases) {
-        assert_exit(&finish(run, Duration::from_secs(120)), code);
+        assert_exit(&finish(run), code);
         let delivery = &trial(dir.path(), 0)["delivery"];
         assert_eq!(
             ["lost", "duplicated", "corrupted"].map(|key| delivery[key].as_u64().unwrap()),
@@ -142,7 +143,7 @@ fn held_jobs_are_not_lost_and_hide_no_loss() {
         (start(dir.path(), &RUN), dir)
     });
     for ((run, dir), (_, lost, held, code)) in runs.into_iter().zip(cases) {
-        assert_exit(&finish(run, Duration::from_secs(120)), code);
+        assert_exit(&finish(run), code);
         let page = page(dir.path());
         assert_eq!(trial(dir.path(), 0)["delivery"]["lost"], u64::from(code == 4), "{lost}");
         assert!([lost, " 0 done twice", held].iter().all(|words| page.contains(words)), "{lost}");
@@ -191,7 +192,7 @@ fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
         (start(dir.path(), &RUN), dir)
     });
     for ((run, dir), (trouble, code, wanted)) in runs.into_iter().zip(cases) {
-        assert_exit(&finish(run, Duration::from_secs(120)), code);
+        assert_exit(&finish(run), code);
         let page = page(dir.path());
         assert!(code != 0 || trial(dir.path(), 0)["delivery"]["lost"] == 0, "{trouble}");
         assert!(page.contains(wanted) && page.contains("Program memory"), "{trouble}");
@@ -290,7 +291,7 @@ fn a_program_that_misbehaves_fails_its_trial_and_loses_nothing() {
         let dirs: Vec<_> = some.iter().map(|(own, _)| profile("", &[("own", own.clone())])).collect();
         let runs: Vec<_> = dirs.iter().map(|dir| start(dir.path(), &RUN)).collect();
         for ((run, dir), (_, wanted)) in runs.into_iter().zip(&dirs).zip(some) {
-            assert_fails(&finish(run, Duration::from_secs(120)), 1, wanted);
+            assert_fails(&finish(run), 1, wanted);
             assert_eq!(record(dir.path())["subjects"][0]["trials"], json!([]), "{wanted}");
         }
     }
@@ -311,12 +312,12 @@ fn no_process_or_folder_outlives_a_run_that_is_interrupted_or_killed() {
     for ending in [Signal::INT, Signal::KILL] {
         let dir = profile("", &[("own", format!("command = {}", json!(["sh", "-c", script])))]);
         let (run, scratch) = (start(dir.path(), &RUN), dir.path().join("scratch"));
-        wait_until("the worker runs", || scratch.exists());
+        block_until("the worker runs", || scratch.exists());
         let pids = std::fs::read_to_string(dir.path().join("pids")).unwrap();
         let running = || words(&pids).iter().filter(|pid| is_running(pid.parse().unwrap())).count();
         assert_eq!(running(), 4);
         signal(run.id(), ending);
-        finish(run, Duration::from_secs(40));
-        wait_until("all is gone", || running() == 0 && !scratch.exists());
+        finish(run);
+        block_until("all is gone", || running() == 0 && !scratch.exists());
     }
 }

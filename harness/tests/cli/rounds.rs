@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use queuebench_waiting::{DEADLINE, block_until};
+
 use super::*;
 
 const PROFILE: &str = r#"
@@ -16,7 +18,7 @@ fn beside_a_neighbour(work: impl FnOnce() + Send) {
     let is_done = AtomicBool::new(false);
     let start = Instant::now();
     let spin = || {
-        while !is_done.load(Ordering::Relaxed) && start.elapsed() < Duration::from_secs(300) {
+        while !is_done.load(Ordering::Relaxed) && start.elapsed() < DEADLINE {
             std::hint::spin_loop();
         }
     };
@@ -49,12 +51,12 @@ fn a_fixed_number_of_disturbed_trials_is_kept_and_named_in_a_caveat() {
 fn a_provisional_report_is_there_while_the_run_goes_on() {
     let dir = with_profile(PROFILE);
     let run = start(dir.path(), &[&COMPARE[..], &["--trials", "200"]].concat());
-    wait_until("the provisional report is written", || {
+    block_until("the provisional report is written", || {
         let folders = std::fs::read_dir(dir.path().join("reports/runs")).into_iter().flatten().flatten();
         let mut pages = folders.filter_map(|it| std::fs::read_to_string(it.path().join("index.html")).ok());
         pages.any(|page| page.contains("This report is provisional"))
     });
     signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(120)), 130);
+    assert_exit(&finish(run), 130);
     assert!(!page(dir.path()).contains("This report is provisional"));
 }

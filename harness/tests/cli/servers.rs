@@ -3,14 +3,14 @@
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartOptions, Via};
+use queuebench_waiting::{DEADLINE, block_until};
 use serde_json::Value;
 
 use super::{
     PROGRAM, assert_exit, assert_fails, command, finish, page, queuebench, record, shards_of, signal, start,
-    text, wait_until, with_profile, words,
+    text, with_profile, words,
 };
 
 mod etcd;
@@ -39,6 +39,9 @@ fn native_way(server: &str) -> Value {
     ways.as_array().expect("a list").iter().find(native).expect("every way is listed").clone()
 }
 
+/// A script that looks ten times a second gives up at the deadline.
+const LOOKS_OF_A_SCRIPT: u64 = 10 * DEADLINE.as_secs();
+
 const OVER_NATS: [&str; 8] =
     ["compare", "queues", "--backends", "nats", "--via", "native", "--profile", "quick.toml"];
 
@@ -53,9 +56,11 @@ fn a_server_that_is_there_warms_up_while_another_is_installed() {
         .expect("the link is made");
     // An installer that fails, but not before NATS has carried load.
     let installer = dir.path().join("micromamba");
-    let script = "#!/bin/sh\nPATH=/usr/bin:/bin\nfor _ in $(seq 600); do\n\
-        grep -qs 'nats, warming up.*of load' \"${0%/*}\"/reports/runs/.*.partial/log.txt && echo 'nats came first' && break\n\
-        sleep 0.1\ndone\nexit 1\n";
+    let script = format!(
+        "#!/bin/sh\nPATH=/usr/bin:/bin\nfor _ in $(seq {LOOKS_OF_A_SCRIPT}); do\n\
+         grep -qs 'nats, warming up.*of load' \"${{0%/*}}\"/reports/runs/.*.partial/log.txt && echo 'nats came first' && break\n\
+         sleep 0.1\ndone\nexit 1\n"
+    );
     std::fs::write(&installer, script).expect("the file is written");
     std::fs::set_permissions(&installer, std::fs::Permissions::from_mode(0o755)).expect("the file is ours");
 
@@ -156,11 +161,11 @@ kind = "restart"
     );
     let run = start(dir.path(), &OVER_NATS);
     let pid = run.id();
-    wait_until("the trial is under way", || !shards_of(pid).is_empty());
+    block_until("the trial is under way", || !shards_of(pid).is_empty());
     for shard in shards_of(pid) {
         signal(shard, rustix::process::Signal::KILL);
     }
-    assert_fails(&finish(run, Duration::from_secs(300)), 1, "its process ended with signal: 9");
+    assert_fails(&finish(run), 1, "its process ended with signal: 9");
 }
 
 #[test]
@@ -224,11 +229,11 @@ fn what_can_be_started_is_listed_as_text_and_as_json() {
 fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
     let dir = with_profile(super::QUICK);
     let root = dir.path().display();
-    // Each tool fails once it has seen the other one at work, or after 20 s.
+    // Each tool fails once it has seen the other one at work.
     for (tool, other) in [("go", "micromamba"), ("micromamba", "go")] {
         let script = format!(
             "#!/bin/sh\n[ $1 = version ] && exit\nPATH=/usr/bin:/bin\necho called >> {root}/{tool}.calls\n\
-             for _ in $(seq 200); do [ -e {root}/{other}.calls ] && echo {tool} met {other} && break; sleep 0.1; done\n\
+             for _ in $(seq {LOOKS_OF_A_SCRIPT}); do [ -e {root}/{other}.calls ] && echo {tool} met {other} && break; sleep 0.1; done\n\
              exit 1\n"
         );
         std::fs::write(dir.path().join(tool), script).unwrap();
@@ -263,8 +268,8 @@ fn up_runs_a_server_until_a_signal_and_then_removes_it() {
     let port = address.rsplit(':').next().expect("a port");
     assert_fails(&queuebench(dir.path(), &["up", "nats", "--via", "native", "--port", port]), 5, port);
     signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(60)), 0);
-    wait_until("nobody listens", || !listening());
+    assert_exit(&finish(run), 0);
+    block_until("nobody listens", || !listening());
 }
 
 #[test]
@@ -304,7 +309,7 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
         start(dir.path(), &["shard", "trial.json", "--index", index, "--of", "2", "--out", &out])
     };
     for running in [shard("0"), shard("1")] {
-        assert_exit(&finish(running, Duration::from_secs(60)), 0);
+        assert_exit(&finish(running), 0);
     }
     assert_exit(&queuebench(dir.path(), &["merge", "shard-0", "shard-1", "--out", "whole"]), 0);
     let (whole, _) = queuebench::internal::shard::read(&dir.path().join("whole")).expect("it was written");
@@ -312,7 +317,7 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
     assert_eq!(whole.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
     assert_eq!((delivery.received, delivery.lost, delivery.stray), (delivery.acknowledged, 0, 0));
     signal(server.id(), rustix::process::Signal::INT);
-    assert!(finish(server, Duration::from_secs(60)).status.success());
+    assert!(finish(server).status.success());
 }
 
 #[test]
@@ -324,7 +329,7 @@ fn credentials_in_an_address_are_used_and_not_stored() {
     let found =
         runtime.block_on(queuebench_testcontainers::start(Server::Nats, options)).expect("the server starts");
     let program = found.facts().command[0].clone();
-    runtime.block_on(found.stop(Duration::from_secs(20))).expect("it stops");
+    runtime.block_on(found.stop(DEADLINE)).expect("it stops");
     let port =
         std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound").port();
     let mut server = Command::new(program)

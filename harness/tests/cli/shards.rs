@@ -5,8 +5,9 @@ use std::time::Duration;
 use queuebench_harness::subject::Backend;
 use queuebench_harness::subject::pipeline::PipelineConfig;
 use queuebench_reports::histograms::Kind;
+use queuebench_waiting::block_until;
 
-use super::process::{finish, keep_pausing, shard_processes, start, wait_until};
+use super::process::{finish, keep_pausing, shard_processes, start};
 use super::{COMPARE, QUICK, assert_exit, assert_fails, queuebench, record, text, with_profile, words};
 
 #[test]
@@ -56,9 +57,9 @@ fn a_shard_that_cannot_open_its_queue_prints_the_cause_once() {
 fn a_disturbed_calibration_is_repeated_after_the_warm_up() {
     let dir = with_profile(&format!("warm_up = '1s'{QUICK}"));
     let run = start(dir.path(), &COMPARE);
-    wait_until("the calibration begins", || !shard_processes(run.id(), true).is_empty());
+    block_until("the calibration begins", || !shard_processes(run.id(), true).is_empty());
     keep_pausing(shard_processes(run.id(), true)[0], Duration::from_millis(400));
-    let run = finish(run, Duration::from_secs(120));
+    let run = finish(run);
     assert_exit(&run, 0);
 
     let said = text(&run.stderr);

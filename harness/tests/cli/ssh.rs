@@ -4,15 +4,15 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Output};
-use std::time::Duration;
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::nats::{Nats, complete_phase, has_warning, light_load};
 use super::{
     PROGRAM, assert_exit, assert_fails, finish, is_running, page, queuebench, record, signal, start,
-    wait_until, with_profile, words,
+    with_profile, words,
 };
 use crate::folder::Folder;
 
@@ -21,7 +21,6 @@ mod metrics;
 pub(super) mod one_host;
 
 const SSHD: &str = "/usr/sbin/sshd";
-const LIMIT: Duration = Duration::from_secs(180);
 
 /// An sshd that every host name leads to, and a folder for runs.
 struct Hosts {
@@ -55,7 +54,7 @@ impl Hosts {
         let _ = fs::create_dir_all("/run/sshd");
         let sshd = Command::new(SSHD).arg("-Df").arg(file("sshd_config")).spawn().expect("sshd starts");
         let hosts = Self { dir, sshd, port };
-        wait_until("sshd listens", || hosts.dir.path().join("pid").exists());
+        block_until("sshd listens", || hosts.dir.path().join("pid").exists());
         hosts.set_program("echo Welcome; echo $$ >>$TMPDIR/agents; exec AGENT");
         hosts
     }
@@ -85,12 +84,12 @@ impl Hosts {
     }
 
     fn run(&self, line: &str) -> Output {
-        finish(self.begin(line), LIMIT)
+        finish(self.begin(line))
     }
 
     fn under_load(&self, nats: &Nats) -> Child {
         let run = self.begin(&compare(nats));
-        wait_until("the load begins", || nats.streams().have_load());
+        block_until("the load begins", || nats.streams().have_load());
         run
     }
 
@@ -150,9 +149,9 @@ fn load_and_topics_go_with_a_runner_that_is_interrupted_frozen_or_killed() {
     for way in [Signal::INT, Signal::STOP, Signal::KILL] {
         let run = hosts.under_load(&nats);
         signal(run.id(), way);
-        wait_until("the topic is removed", || nats.streams().are_gone());
+        block_until("the topic is removed", || nats.streams().are_gone());
         signal(run.id(), Signal::CONT);
-        let run = finish(run, LIMIT);
+        let run = finish(run);
         if way == Signal::INT {
             assert_exit(&run, 130);
             assert_eq!(
@@ -163,7 +162,7 @@ fn load_and_topics_go_with_a_runner_that_is_interrupted_frozen_or_killed() {
         } else if way == Signal::STOP {
             assert_fails(&run, 1, "heard nothing from the runner");
         }
-        wait_until("the agents end", || !hosts.agents().into_iter().any(is_running));
+        block_until("the agents end", || !hosts.agents().into_iter().any(is_running));
     }
 }
 
@@ -174,7 +173,7 @@ fn a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
     let nats = Nats::start();
     let run = hosts.under_load(&nats);
     signal(hosts.agents()[1], Signal::STOP);
-    let run = finish(run, LIMIT);
+    let run = finish(run);
     signal(hosts.agents()[1], Signal::KILL);
     assert_fails(&run, 1, "was lost: it sent nothing");
     let record = record(hosts.dir.path());
@@ -193,7 +192,7 @@ fn another_host_removes_the_topic_of_one_that_died() {
     let is_first = |shard: &u32| crate::process::command_of(*shard).contains("results/0/");
     let owner = hosts.agents().into_iter().find(|agent| super::shards_of(*agent).iter().any(is_first));
     signal(owner.unwrap(), Signal::KILL);
-    assert_fails(&finish(run, LIMIT), 1, "host a was lost");
+    assert_fails(&finish(run), 1, "host a was lost");
     assert!(nats.streams().are_gone());
 }
 

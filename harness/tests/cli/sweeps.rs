@@ -1,5 +1,6 @@
 //! `--sweep`, and a load with its objective given by flags.
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -82,9 +83,9 @@ fn an_interrupted_or_killed_sweep_keeps_what_was_measured() {
         let run = start(dir.path(), &[&COMPARE[..], &words("--trials 100 --sweep consumers=1,2")].concat());
         let folder = || Some(std::fs::read_dir(dir.path().join("reports/runs")).ok()?.next()?.ok()?.path());
         let log = || std::fs::read_to_string(folder()?.join("log.txt")).ok();
-        wait_until("the second round begins", || log().is_some_and(|log| log.contains("round 2 of")));
+        block_until("the second round begins", || log().is_some_and(|log| log.contains("round 2 of")));
         signal(run.id(), sent);
-        let run = finish(run, Duration::from_secs(60));
+        let run = finish(run);
         let folder = folder().expect("the sweep's folder");
         if sent == Signal::INT {
             assert_exit(&run, 130);

@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command};
 
+use queuebench_waiting::DEADLINE;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -88,7 +89,7 @@ impl Terminal {
 
     /// Takes the next piece of output. Returns false once all have closed the other side.
     fn read(&mut self) -> bool {
-        let against_a_hang = Timespec { tv_sec: 60, tv_nsec: 0 };
+        let against_a_hang = Timespec::try_from(DEADLINE).expect("a time");
         let ready = poll(&mut [PollFd::new(&self.ours, PollFlags::IN)], Some(&against_a_hang));
         assert_ne!(ready, Ok(0), "nothing more came:\n{}", self.text());
         let mut piece = [0; 4096];

@@ -3,7 +3,6 @@
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use queuebench_testcontainers::{Server, StartOptions, Via};
 
@@ -119,7 +118,7 @@ fn a_server_that_ends_by_itself_is_named() {
     assert!(lines.any(|line| line.contains("nats answers again")));
     let pid = std::fs::read_to_string(program.with_extension("pid")).unwrap();
     signal(pid.trim().parse().unwrap(), rustix::process::Signal::KILL);
-    assert_exit(&finish(run, Duration::from_secs(180)), 1);
+    assert_exit(&finish(run), 1);
     let page = page(dir.path());
     assert!(
         page.contains("the server nats ended with signal: 9 (SIGKILL)")
@@ -150,7 +149,7 @@ fn a_stop_signal_undoes_the_fault_in_progress() {
     let mut lines = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("stalled-disk nats")));
     signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run, Duration::from_secs(90)), 130);
+    assert_exit(&finish(run), 130);
     assert!(lines.any(|line| line.contains("nats answers again")));
 }
 

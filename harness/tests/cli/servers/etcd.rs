@@ -6,12 +6,13 @@ use std::process::{Child, Command, Output, Stdio};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use queuebench_testcontainers::{Server, StartOptions, Via, prepare, start_cluster};
+use queuebench_waiting::block_until;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::host::{exchange, free_port};
 use crate::folder::Folder;
-use crate::{assert_exit, assert_fails, command, files_with, record, text, wait_until, words};
+use crate::{assert_exit, assert_fails, command, files_with, record, text, words};
 
 #[path = "../../../../system/tests/common/certificates.rs"]
 #[allow(clippy::unwrap_used, reason = "a helper of tests")]
@@ -36,7 +37,7 @@ impl Etcd {
         let mut etcd = Command::new(super::native_way("etcd")["what"].as_str().expect("a path"));
         etcd.args(words(arguments)).current_dir(dir.path()).stderr(Stdio::null());
         let etcd = Self { process: etcd.spawn().expect("it starts"), address };
-        wait_until("etcd listens", || TcpStream::connect(&etcd.address).is_ok());
+        block_until("etcd listens", || TcpStream::connect(&etcd.address).is_ok());
         etcd
     }
 
@@ -49,7 +50,7 @@ impl Etcd {
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster default={peer} {flags}"
         );
         let etcd = Self::spawn(dir, address, &arguments);
-        wait_until("etcd takes a write", || etcd.takes_a_write());
+        block_until("etcd takes a write", || etcd.takes_a_write());
         etcd
     }
 

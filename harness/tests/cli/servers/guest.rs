@@ -3,10 +3,11 @@
 use std::io::{BufRead as _, BufReader};
 
 use queuebench_queue::Durability::{PowerLoss, ProcessCrash};
+use queuebench_waiting::block_until;
 use serde_json::json;
 
 use super::host::{Host, exchange, free_port};
-use crate::{assert_exit, assert_fails, files_with, text, wait_until};
+use crate::{assert_exit, assert_fails, files_with, text};
 
 /// A phase whose messages wait for their consumers.
 const BACKLOG: &str = "duration = '2s'\nconsumers = 'absent'";
@@ -180,14 +181,14 @@ fn a_full_redis_that_refuses_the_late_group_keeps_its_figures_and_passes_no_gate
     let host = Host::start("redis", ProcessCrash, "");
     let run =
         host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0 --allow-harm");
-    wait_until("Redis has stored ten messages", || {
+    block_until("Redis has stored ten messages", || {
         let statistics = host.tell("INFO commandstats");
         let calls = statistics.split_once("cmdstat_xadd:calls=").and_then(|(_, rest)| rest.split_once(','));
         calls.is_some_and(|(calls, _)| calls.parse::<u64>().unwrap() >= 10)
     });
     // Right at its limit, Redis takes the group whenever a client has just freed a buffer.
     host.tell("CONFIG SET maxmemory 1");
-    let run = crate::finish(run, std::time::Duration::from_secs(180));
+    let run = crate::finish(run);
     assert_exit(&run, 3);
     let answer = crate::words(&text(&run.stdout)).join(" ");
     assert!(answer.contains("could not be read at the end") && answer.contains("OOM"), "{answer}");
@@ -210,11 +211,11 @@ fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
     owner.tell("CLUSTER ADDSLOTSRANGE 0 16383");
     given.tell(&format!("CLUSTER MEET {} {}", owner.address.replace(':', " "), buses[1]));
     for node in [given, owner] {
-        wait_until("the cluster is up", || node.tell("CLUSTER INFO").contains("cluster_state:ok"));
+        block_until("the cluster is up", || node.tell("CLUSTER INFO").contains("cluster_state:ok"));
     }
     let run = given.begin("stream = 'load'\ntrim = false\nack_wait_ms = 1000", "duration = '2m'", "");
     let number = |node: &Host, command| node.tell(command).lines().next().unwrap()[1..].parse().unwrap_or(0);
-    wait_until("the load reaches the owner", || number(owner, "XLEN load") > 10);
+    block_until("the load reaches the owner", || number(owner, "XLEN load") > 10);
 
     let slot = number(owner, "CLUSTER KEYSLOT load");
     let [to, from] = [given, owner].map(|node| node.tell("CLUSTER MYID").lines().nth(1).unwrap().to_owned());
@@ -225,11 +226,11 @@ fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
         node.tell(&format!("CLUSTER SETSLOT {slot} NODE {to}"));
     }
     let moved = number(given, "XLEN load");
-    wait_until("producer and consumer follow", || {
+    block_until("producer and consumer follow", || {
         number(given, "XLEN load") > moved + 10 && given.tell("XINFO GROUPS load").contains("lag\r\n:0")
     });
     crate::signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&crate::finish(run, std::time::Duration::from_secs(120)), 130);
+    assert_exit(&crate::finish(run), 130);
     assert_eq!(given.subject()["trials"][0]["delivery"]["lost"], 0);
     assert_eq!(number(given, "DBSIZE"), 0);
 
@@ -259,11 +260,11 @@ fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
     // Reads only: no write of the killed trial may arrive after its keys were removed.
     let run = host.begin("", "duration = '2m'\noperation = 'get'", "");
     let all = || call("range", r#"{"key":"AA==","range_end":"AA==","count_only":true}"#);
-    wait_until("the trial has written its 300 keys and 8 cold ones", || all().contains(r#""count":"309""#));
+    block_until("the trial has written its 300 keys and 8 cold ones", || all().contains(r#""count":"309""#));
     for shard in crate::shards_of(run.id()) {
         crate::signal(shard, rustix::process::Signal::KILL);
     }
-    assert_exit(&crate::finish(run, std::time::Duration::from_secs(120)), 1);
+    assert_exit(&crate::finish(run), 1);
     assert!(has_one_key(), "a killed trial has left keys");
 }
 
@@ -280,7 +281,7 @@ fn a_guest_of_our_own_store_leaves_no_key() {
     let run = crate::queuebench(dir.path(), &["run", "quick.toml", "--at", &at]);
     let findings = text(&crate::queuebench(dir.path(), &["backends", "--at", &at]).stdout);
     crate::signal(store.id(), rustix::process::Signal::INT);
-    crate::finish(store, std::time::Duration::from_secs(60));
+    crate::finish(store);
     assert_exit(&run, 0);
     assert!(findings.contains("in use (`--quota-bytes`)"), "{findings}");
 }

@@ -5,7 +5,6 @@ use std::mem::ManuallyDrop;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Output, Stdio};
-use std::time::Duration;
 
 use queuebench_queue::any::AnySubscriber;
 use queuebench_queue::client::QueueSpec;
@@ -15,14 +14,14 @@ use queuebench_queue::{
     SubscribeOptions, Subscriber as _, guest,
 };
 use queuebench_testcontainers::{Port, Running, Server, StartOptions, Via, prepare};
+use queuebench_waiting::{DEADLINE, block_until, in_time};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::folder::Folder;
-use crate::{assert_exit, assert_fails, command, finish, record, shards_of, signal, text, wait_until, words};
+use crate::{assert_exit, assert_fails, command, finish, record, shards_of, signal, text, words};
 
-const PATIENCE: Duration = Duration::from_secs(180);
 pub(super) const SHORT: &str = "duration = '300ms'";
 
 pub(super) struct Host {
@@ -41,7 +40,7 @@ impl Host {
         let (kind, runtime, dir): (Server, _, _) =
             (name.parse().expect("a server"), Runtime::new().expect("a runtime"), crate::with_profile(""));
         let mut options =
-            StartOptions { via: Via::Native, durability, time_limit: PATIENCE, ..StartOptions::default() };
+            StartOptions { via: Via::Native, durability, time_limit: DEADLINE, ..StartOptions::default() };
         if !script.is_empty() {
             runtime.block_on(prepare(kind, options.clone())).expect("it is installed");
             let (program, wrapper) = (super::native_way(name)["what"].take(), dir.path().join("server"));
@@ -80,7 +79,7 @@ impl Host {
     }
 
     pub(super) fn load(&self, settings: &str, phase: &str, flags: &str) -> Output {
-        finish(self.begin(settings, phase, flags), PATIENCE)
+        finish(self.begin(settings, phase, flags))
     }
 
     pub(super) fn run(&self, settings: &str, flags: &str) -> Output {
@@ -133,27 +132,24 @@ impl Host {
             "{findings}"
         );
         self.keeps_the_owners_messages(orders, may_share);
-        wait_until("finished and refused runs have left nothing", || self.queues_of_runs().is_empty());
+        block_until("finished and refused runs have left nothing", || self.queues_of_runs().is_empty());
 
         let under_way = || {
             let run = self.begin("", "duration = '2m'", "");
-            wait_until("the trial has its queue", || {
-                std::thread::sleep(Duration::from_millis(200));
-                !self.queues_of_runs().is_empty()
-            });
+            block_until("the trial has its queue", || !self.queues_of_runs().is_empty());
             run
         };
         let run = under_way();
         shards_of(run.id()).into_iter().for_each(|shard| signal(shard, Signal::KILL));
-        assert_exit(&finish(run, PATIENCE), 1);
-        wait_until("a failed trial has left nothing", || self.queues_of_runs().is_empty());
+        assert_exit(&finish(run), 1);
+        block_until("a failed trial has left nothing", || self.queues_of_runs().is_empty());
 
         let run = under_way();
         signal(run.id(), Signal::KILL);
-        finish(run, PATIENCE);
+        finish(run);
         let left = self.queues_of_runs();
         assert_fails(&self.run("", ""), 0, left[0].trim_end_matches('0'));
-        wait_until("the next run has removed only its own", || self.queues_of_runs() == left);
+        block_until("the next run has removed only its own", || self.queues_of_runs() == left);
         let (subject, facts) = (self.subject(), ["durability.flushing", "durability.replication"]);
         assert_eq!(subject["durability"], class);
         assert_eq!(facts.map(|key| &subject["settings"][key]), [flushing, "none"]);
@@ -169,7 +165,7 @@ impl Host {
                 Outcome::Acknowledged
             );
             // The owner's own client must not be the one that trims.
-            queue.close(PATIENCE).await.expect("it closes");
+            queue.close(DEADLINE).await.expect("it closes");
         });
         assert_fails(&self.run(orders, ""), 5, if may_share { "--allow-harm" } else { "would remove" });
         assert_fails(&self.run(orders, "--allow-harm"), if may_share { 0 } else { 5 }, "`orders`");
@@ -178,8 +174,8 @@ impl Host {
         }
         let queue = self.create("orders", &json!({}));
         let mut subscriber = self.subscribe(&queue);
-        let first = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, subscriber.recv()).await });
-        assert_eq!(first.expect("in time").expect("a message").message().payload, "order");
+        let first = self.runtime.block_on(in_time("the owner gets its message", subscriber.recv()));
+        assert_eq!(first.expect("a message").message().payload, "order");
     }
 
     /// Joins the owner's group, `shop`.
@@ -198,7 +194,7 @@ impl Host {
 /// Sends a request after which the server closes the connection, and returns all that it sent.
 pub(super) fn exchange(address: &str, request: &str) -> String {
     let (mut stream, mut reply) = (TcpStream::connect(address).expect("it listens"), Vec::new());
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
+    stream.set_read_timeout(Some(DEADLINE)).expect("a time limit");
     stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_end(&mut reply)).expect("it answers");
     text(&reply)
 }

@@ -1,9 +1,10 @@
 //! A load stays within the limits of a server that belongs to somebody else.
 
 use queuebench_queue::Durability::ProcessCrash;
+use queuebench_waiting::block_until;
 
 use super::host::Host;
-use crate::{assert_exit, assert_fails, finish, text, wait_until};
+use crate::{assert_exit, assert_fails, finish, text};
 
 /// 13 MB a second.
 const HEAVY: &str = "--rate 200/s --payload 64KiB";
@@ -41,9 +42,9 @@ fn the_first_reply_of_a_full_server_ends_a_load_that_saw_no_limit() {
     for client in ["tuned", "stock"] {
         host.tell("CONFIG SET maxmemory 0\r\nCONFIG RESETSTAT");
         let run = host.begin(&format!("client = '{client}'"), "duration = '2m'", "");
-        wait_until("the load has begun", || host.tell("INFO commandstats").contains("cmdstat_xack"));
+        block_until("the load has begun", || host.tell("INFO commandstats").contains("cmdstat_xack"));
         host.tell("CONFIG SET maxmemory 1");
-        assert_fails(&finish(run, std::time::Duration::from_secs(60)), 1, "said that it is full (OOM");
+        assert_fails(&finish(run), 1, "said that it is full (OOM");
         assert!(host.tell("DBSIZE").starts_with(":0"));
     }
 }

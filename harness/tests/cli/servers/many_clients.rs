@@ -1,7 +1,5 @@
 //! Many clients and groups on real servers.
 
-#![expect(clippy::print_stderr, reason = "a test that fails shows the counts that it saw")]
-
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -9,14 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use queuebench_queue::Durability::ProcessCrash;
+use queuebench_waiting::block_until;
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange, free_port};
-use crate::process::wait_for;
 use crate::{assert_exit, finish, page, text};
 
 const TOPICS: u64 = 200;
-const LIMIT: Duration = Duration::from_secs(240);
 
 fn get(address: &str, path: &str) -> Value {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n");
@@ -26,18 +23,14 @@ fn get(address: &str, path: &str) -> Value {
 /// Loads each topic with two producers and three consumers, until the server `counts` the `wanted` queues and connections.
 fn agrees(host: &Host, wanted: [u64; 2], counts: impl Fn() -> [u64; 2]) {
     let run = host.begin("", "duration = '20s'", &format!("--topics {TOPICS} --producers 2 --consumers 3"));
-    let mut seen = [0; 2];
-    wait_for("the server has our counts", LIMIT, || {
-        std::thread::sleep(Duration::from_millis(500));
-        if std::mem::replace(&mut seen, counts()) != seen {
-            eprintln!("{seen:?} of {wanted:?}");
-        }
-        seen == wanted
+    block_until(&format!("the server counts {wanted:?}"), || {
+        let seen = counts();
+        if seen == wanted { Ok(()) } else { Err(seen) }
     });
-    assert_exit(&finish(run, LIMIT), 0);
+    assert_exit(&finish(run), 0);
     let delivery = &host.subject()["trials"][0]["delivery"];
     assert_eq!(json!([delivery["received"], delivery["lost"]]), json!([2_000, 0]));
-    wait_for("no queue is left", LIMIT, || counts()[0] == 0);
+    block_until("no queue is left", || counts()[0] == 0);
 }
 
 #[test]

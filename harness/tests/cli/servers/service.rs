@@ -7,6 +7,7 @@ use std::time::Duration;
 use queuebench_queue::Durability::ProcessCrash;
 use queuebench_queue::message::Message;
 use queuebench_queue::{Delivery as _, Producer, Subscriber as _};
+use queuebench_waiting::block_until;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -99,7 +100,7 @@ impl Host {
         }
 
         // It got each message once, as it was given, with an id of its own.
-        crate::wait_until("it has read all", || service.read.lock().expect("no panic").len() >= 40);
+        block_until("it has read all", || service.read.lock().expect("no panic").len() >= 40);
         let mut read = service.read.lock().expect("no panic").clone();
         assert!(read.iter().all(|body| body.starts_with("{\"cart\":") && body.len() == 25), "{read:?}");
         assert_eq!(read.len(), 40);
@@ -188,10 +189,10 @@ fn a_service_that_we_see_no_longer_has_no_outage_and_no_rate() {
     );
     std::fs::write(host.dir.path().join("cart.json"), "{}").unwrap();
     let run = crate::start(host.dir.path(), &words(&load));
-    crate::wait_until("it has read 50", || service.read.lock().unwrap().len() >= 50);
+    block_until("it has read 50", || service.read.lock().unwrap().len() >= 50);
     host.tell("ACL SETUSER app -xinfo -xpending");
 
-    let run = crate::finish(run, Duration::from_secs(120));
+    let run = crate::finish(run);
     assert_exit(&run, 3);
     let answer = words(&text(&run.stdout)).join(" ");
     assert!(answer.contains("shop is not verified") && answer.contains("Gate inconclusive"), "{answer}");
@@ -258,10 +259,10 @@ fn a_trimmed_stream_gives_no_pass_and_a_misspelt_one_is_not_created() {
     let _service = host.serve(Duration::from_millis(200), usize::MAX);
     let run = std::thread::scope(|scope| {
         let run = scope.spawn(|| host.load_service(&format!("{CARTS} --rate 40/s --duration 2s")));
-        while !run.is_finished() {
+        block_until("the load on the trimmed stream ends", || {
             host.tell("XTRIM carts MAXLEN 2");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+            run.is_finished()
+        });
         run.join().expect("no panic")
     });
     assert_fails(&run, 1, "the broker removed messages");

@@ -1,19 +1,17 @@
 //! What RabbitMQ and Redis do to a service's messages and results, and what `queuebench load` makes of it.
 
 use std::process::Output;
-use std::time::Duration;
 
 use queuebench_queue::Durability::ProcessCrash;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::Message;
 use queuebench_queue::service::{self, Destination, Gap, Group, Load, LoadKeys, Results, Role};
 use queuebench_queue::{Outcome, Producer, QueueConfig};
+use queuebench_waiting::in_time;
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange, free_port};
 use crate::{assert_fails, queuebench, words};
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn named(name: &str) -> Destination {
     Destination { name: name.to_owned(), ..Destination::default() }
@@ -60,10 +58,7 @@ impl<'a> Broker<'a> {
     }
 
     fn wait<T>(&self, work: impl Future<Output = T>) -> T {
-        self.host
-            .runtime
-            .block_on(async { tokio::time::timeout(PATIENCE, Box::pin(work)).await })
-            .expect("in time")
+        self.host.runtime.block_on(in_time("the broker answers", Box::pin(work)))
     }
 
     fn load(&self, flags: &str) -> Output {

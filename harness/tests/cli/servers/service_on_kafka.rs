@@ -9,10 +9,10 @@ use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::Message;
 use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Relation};
 use queuebench_queue::{Outcome, Producer, QueueConfig, QueueError};
+use queuebench_waiting::{DEADLINE, block_until, in_time};
 use serde_json::{Value, json};
 
 use super::host::Host;
-use crate::wait_until;
 
 /// Everybody may do everything with a topic until it has a rule.
 const WITH_RULES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
@@ -53,7 +53,7 @@ impl Request {
     /// The answer, without its header.
     fn send(self, host: &Host) -> Vec<u8> {
         let mut stream = TcpStream::connect(&host.address).expect("it listens");
-        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time limit");
+        stream.set_read_timeout(Some(DEADLINE)).expect("a time limit");
         stream.write_all(&Self(Vec::new()).bytes(&self.0).0).expect("it is sent");
         let mut length = [0; 4];
         stream.read_exact(&mut length).expect("it answers");
@@ -87,7 +87,7 @@ impl Kafka<'_> {
     }
 
     fn commit(&self, group: &str, topic: &str, offset: i64) {
-        wait_until("the offset is committed", || {
+        block_until("the offset is committed", || {
             let request = Request::new(8, 2).text(group).int(-1).text("").long(-1);
             request.int(1).text(topic).int(1).int(0).long(offset).text("").send(self.0).ends_with(&[0, 0])
         });
@@ -97,7 +97,7 @@ impl Kafka<'_> {
     fn join(&self, group: &str, protocol: &str, topic: &str) {
         let topics = || Request(vec![0, 0]).int(1).text(topic);
         let mut joined = Vec::new();
-        wait_until("the member has joined", || {
+        block_until("the member has joined", || {
             let join = Request::new(11, 2).text(group).int(600_000).int(600_000).text("").text(protocol);
             joined = join.int(1).text("range").bytes(&topics().int(-1).0).send(self.0);
             joined[4..6] == [0, 0]
@@ -117,7 +117,7 @@ impl Kafka<'_> {
 
     fn add_partition(&self, topic: &str) {
         Request::new(37, 0).int(1).text(topic).int(2).int(-1).int(30_000).raw(&[0]).send(self.0);
-        wait_until("the broker knows the partition", || {
+        block_until("the broker knows the partition", || {
             // The metadata ends with the last partition's number, its leader, and two lists of that one broker.
             let of_second = Request(Vec::new()).int(1).int(1).int(1).int(1).int(1).int(1).0;
             Request::new(3, 1).int(1).text(topic).send(self.0).ends_with(&of_second)
@@ -128,7 +128,7 @@ impl Kafka<'_> {
     fn hide(&self, topic: &str) {
         let rule = Request::new(30, 1).int(1).raw(&[2]).text(topic).raw(&[3]);
         rule.text("User:*").text("*").raw(&[2, 2]).send(self.0);
-        wait_until("the rule holds", || {
+        block_until("the rule holds", || {
             // The metadata ends with the topic's error, its name, a flag, and an empty list of partitions.
             let metadata = Request::new(3, 1).int(1).text(topic).send(self.0);
             metadata[..metadata.len() - topic.len() - 7].ends_with(&[0, 29])
@@ -150,12 +150,10 @@ impl Kafka<'_> {
         what: &str,
         is_wanted: impl Fn(&GroupState) -> bool,
     ) -> GroupState {
-        let mut state = None;
-        wait_until(what, || {
-            state = self.0.runtime.block_on(group.look()).ok().filter(&is_wanted);
-            state.is_some()
-        });
-        state.expect("it was found")
+        block_until(what, || match self.0.runtime.block_on(group.look()) {
+            Ok(state) if is_wanted(&state) => Ok(state),
+            seen => Err(seen),
+        })
     }
 
     fn counts_the_lag_on_other_topics(&self) {
@@ -200,9 +198,7 @@ impl Kafka<'_> {
         // The markers come after the acknowledgement, and only they show the results.
         let mut read = Vec::new();
         while read.len() < 20 {
-            let received =
-                async { tokio::time::timeout(Duration::from_secs(60), results.receive(&mut read)).await };
-            self.0.runtime.block_on(received).expect("in time").expect("results");
+            self.0.runtime.block_on(in_time("results come", results.receive(&mut read))).expect("results");
         }
         self.fill("output", 10, &json!({ "partitions": 2 }));
         assert_eq!(self.0.runtime.block_on(results.finish(&mut read)), None);
@@ -304,7 +300,7 @@ impl Kafka<'_> {
         assert!(refusal("workers").contains("`--group connect-NAME`"), "{}", refusal("workers"));
 
         // A share group's heartbeat has tagged fields, and lengths that are one too high.
-        wait_until("the share group exists", || {
+        block_until("the share group exists", || {
             let heartbeat = Request::new(76, 1).raw(b"\0\x07shared\x02m").int(0).raw(b"\0\x02\x06input\0");
             heartbeat.send(self.0)[5..7] == [0, 0]
         });

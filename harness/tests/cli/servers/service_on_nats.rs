@@ -6,13 +6,13 @@ use async_nats::{Client, HeaderMap};
 use futures_util::StreamExt as _;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::message::{Message, MessageId};
-use queuebench_queue::service::{self, Destination, Gap, Group, GroupState, Load, Results, Role, Sight};
+use queuebench_queue::service::{self, Destination, Gap, Group, Load, Results, Role, Sight};
 use queuebench_queue::{Durability, Outcome, Producer, QueueConfig, QueueError};
+use queuebench_waiting::{in_time, until};
 use serde_json::{Value, json};
 
 use super::host::Host;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// `least` has only the rights that the manual asks for. Everybody else is the owner.
 const SETTINGS: &str = r#"
 mappings = { "shop.new": "shop.eu.new" }
@@ -36,20 +36,6 @@ fn named(subject: &str) -> Destination {
 
 fn cause(gap: Option<Gap>) -> String {
     gap.map(|gap| gap.cause).unwrap_or_default()
-}
-
-/// The first state that is as wanted.
-async fn look_until(group: &mut dyn Group, is_wanted: impl Fn(&GroupState) -> bool) -> GroupState {
-    let looking = async {
-        loop {
-            let state = group.look().await.expect("it answers");
-            if is_wanted(&state) {
-                return state;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, looking).await.expect("the state comes")
 }
 
 /// Sends one message as `load` does.
@@ -90,8 +76,7 @@ impl Nats {
         let mut messages = self.owner.subscribe(inbox.clone()).await.expect("a subscription");
         let next = format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.billing");
         self.owner.publish_with_reply(next, inbox, "1".into()).await.expect("sent");
-        let message =
-            tokio::time::timeout(PATIENCE, messages.next()).await.expect("in time").expect("a message");
+        let message = in_time("the consumer gets a message", messages.next()).await.expect("a message");
         self.owner
             .request(message.reply.expect("it wants an answer"), answer.into())
             .await
@@ -222,15 +207,7 @@ impl Nats {
         let mut group = self.watch("kept", "billing").await.expect("it is watched");
         assert_eq!(group.look().await.expect("it answers").gap, None);
         host.server.restart().await.expect("it starts again");
-        let answered = async {
-            loop {
-                if let Ok(state) = group.look().await {
-                    return state;
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let cause = cause(tokio::time::timeout(PATIENCE, answered).await.expect("it answers again").gap);
+        let cause = cause(until("it answers again", async || group.look().await).await.gap);
         assert!(cause.contains("may have missed that its consumer gave up"), "{cause}");
     }
 
@@ -286,9 +263,12 @@ impl Nats {
             // The server gives up when it looks for the next message.
             send(config, &to, "").await;
             self.answer("SHOP", "+ACK").await;
-            let is_over =
-                |state: &GroupState| state.lag == Some(0) && state.gap.is_none() == wanted.is_empty();
-            let gap = look_until(&mut *group, is_over).await.gap;
+            let gap = until("the consumer is done, or has given up", async || {
+                let state = group.look().await.expect("it answers");
+                let is_over = state.lag == Some(0) && state.gap.is_none() == wanted.is_empty();
+                if is_over { Ok(state.gap) } else { Err(state) }
+            })
+            .await;
             assert!(
                 gap.as_ref().is_none_or(|gap| gap.cause.contains(wanted) && !gap.explains_missing),
                 "{gap:?}"

@@ -13,6 +13,7 @@ use queuebench_pipeline::wire::DataMessage;
 use queuebench_queue::Durability::ProcessCrash;
 use queuebench_queue::message::Message;
 use queuebench_queue::{AnyQueue, Producer, Queue};
+use queuebench_waiting::DEADLINE;
 use serde_json::{Value, json};
 
 use super::host::{Host, exchange};
@@ -224,7 +225,7 @@ fn our_pipeline_is_followed_from_its_gateway_to_its_results() {
             host.address
         );
         let run = queuebench(host.dir.path(), &words(&line));
-        host.runtime.block_on(pipeline.shutdown(Duration::from_secs(10))).unwrap();
+        host.runtime.block_on(pipeline.shutdown(DEADLINE)).unwrap();
         assert_exit(&run, exit_code);
         let said = words(&text(&run.stdout)).join(" ");
         assert!(said.contains(wanted), "{said}");

@@ -3,6 +3,7 @@
 use std::process::Output;
 
 use queuebench_queue::Durability::ProcessCrash;
+use queuebench_waiting::block_until;
 use serde_json::json;
 
 use super::host::{Host, free_port};
@@ -100,7 +101,7 @@ fn long_check_every_client_renews_its_token_and_a_lapse_is_not_the_brokers_fault
     let renewing = "while :; do sh token.sh >new && mv new token; sleep 1; done";
     let mut writer =
         std::process::Command::new("sh").args(["-c", renewing]).current_dir(host.dir.path()).spawn().unwrap();
-    crate::wait_until("there is a token", || host.dir.path().join("token").exists());
+    block_until("there is a token", || host.dir.path().join("token").exists());
     let [of_file, pipeline] =
         ["run quick.toml", "compare pipeline --backends kafka --profile quick.toml --out other"]
             .map(|line| run(&host, line, ("FILE", "token")));

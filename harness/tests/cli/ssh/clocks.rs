@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use super::{Hosts, LIMIT, compare};
+use super::{Hosts, compare};
 use crate::distance::relay::Relay;
 use crate::nats::{Nats, light_load};
 use crate::{assert_exit, command, finish, record, text, words};
@@ -27,7 +27,7 @@ fn timed_a_runner_50_ms_away_leaves_the_clocks_within_a_millisecond_of_the_truth
     );
     let mut runner = command(dir, &words(&line));
     runner.env("QUEUEBENCH_LOG", "queuebench::run::trial::remote::clock=debug");
-    let run = finish(runner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap(), LIMIT);
+    let run = finish(runner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
     assert_exit(&run, 0);
 
     let said = text(&run.stderr);

@@ -6,14 +6,13 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::Child;
 
+use queuebench_waiting::block_until;
 use rustix::process::Signal;
 
-use super::{Hosts, LIMIT};
+use super::Hosts;
 use crate::nats::{Nats, complete_phase, light_load};
 use crate::process::children_of;
-use crate::{
-    assert_exit, assert_fails, finish, is_running, queuebench, record, signal, text, wait_until, words,
-};
+use crate::{assert_exit, assert_fails, finish, is_running, queuebench, record, signal, text, words};
 
 impl Hosts {
     fn begin_on_one(&self, line: &str) -> Child {
@@ -57,7 +56,7 @@ fn a_sweep_over_the_runners_files_gives_the_folder_that_it_gives_here() {
     assert_exit(&queuebench(hosts.dir.path(), &words(&sweep)), 3);
     let here = hosts.latest_files();
 
-    let run = finish(hosts.begin_on_one(&sweep), LIMIT);
+    let run = finish(hosts.begin_on_one(&sweep));
     assert_exit(&run, 3);
     assert_eq!(hosts.latest_files(), here);
     let second = hosts.dir.path().join("reports/runs/latest/points/2");
@@ -87,7 +86,7 @@ fn a_run_without_its_runner_is_stopped_and_fetched_from_another_folder() {
     let hosts = Hosts::start(&(light_load("10m") + "[subjects.nats]\n# hunter2"));
     let (nats, elsewhere) = (Nats::start(), crate::with_profile(""));
     let mut run = hosts.begin_on_one(&super::compare(&nats));
-    wait_until("the load begins", || nats.streams().have_load());
+    block_until("the load begins", || nats.streams().have_load());
     signal(run.id(), Signal::STOP);
     let lines = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
     let said = Vec::from_iter(lines.filter(|line| line.starts_with("  queuebench ")).take(2)).join("\n");
@@ -113,19 +112,19 @@ fn a_run_without_its_runner_is_stopped_and_fetched_from_another_folder() {
 #[ignore = "needs NATS and sshd"]
 fn the_load_stops_if_the_runner_is_killed_with_its_children_or_stays_silent() {
     let (hosts, nats) = (Hosts::start(&light_load("10m")), Nats::start());
-    for (last, flags) in [(Signal::KILL, ""), (Signal::STOP, "--runner-timeout 5s")] {
+    // After a kill, the lease must not be what ends the load.
+    for (last, flags) in [(Signal::KILL, "--runner-timeout 1h"), (Signal::STOP, "--runner-timeout 5s")] {
         let run = hosts.begin_on_one(&format!("{} {flags}", super::compare(&nats)));
-        wait_until("the load begins", || nats.streams().have_load());
+        block_until("the load begins", || nats.streams().have_load());
         let family = [vec![run.id()], children_of(run.id())].concat();
         let tell = |way| family.iter().for_each(|member| signal(*member, way));
         [Signal::STOP, last].into_iter().for_each(tell);
-        // The default lease would take two minutes.
-        wait_until("the topic is removed", || nats.streams().are_gone());
+        block_until("the topic is removed", || nats.streams().are_gone());
         if last == Signal::STOP {
             tell(Signal::CONT);
-            assert_fails(&finish(run, LIMIT), 1, "it heard nothing from the runner");
+            assert_fails(&finish(run), 1, "it heard nothing from the runner");
         } else {
-            finish(run, LIMIT);
+            finish(run);
         }
     }
 }
@@ -135,7 +134,7 @@ fn the_load_stops_if_the_runner_is_killed_with_its_children_or_stays_silent() {
 fn a_host_examines_a_server_as_this_machine_does() {
     let (hosts, nats) = (Hosts::start(""), Nats::start());
     let examine = format!("backends {}", nats.at());
-    let there = finish(hosts.begin_on_one(&examine), LIMIT);
+    let there = finish(hosts.begin_on_one(&examine));
     assert_fails(&there, 0, "host a");
     assert!(text(&there.stdout).contains("  version "), "{}", text(&there.stdout));
     assert_eq!(text(&there.stdout), text(&queuebench(hosts.dir.path(), &words(&examine)).stdout));
@@ -147,31 +146,27 @@ fn a_run_outlives_its_agent_and_ends_with_its_runner() {
     let hosts = Hosts::start(&light_load("10m"));
     let nats = Nats::start();
     for way in [Signal::INT, Signal::KILL] {
-        let run = hosts.begin_on_one(&super::compare(&nats));
-        wait_until("the load begins", || nats.streams().have_load());
+        // The lease must not be what ends the load.
+        let run = hosts.begin_on_one(&format!("{} --runner-timeout 1h", super::compare(&nats)));
+        block_until("the load begins", || nats.streams().have_load());
         let (stream, agents) = (nats.streams().name().clone(), hosts.agents());
         signal(*agents.last().unwrap(), Signal::KILL);
-        wait_until("another agent starts", || hosts.agents().len() > agents.len());
+        block_until("another agent starts", || hosts.agents().len() > agents.len());
         assert_eq!(nats.streams().name(), &stream);
-        if way == Signal::KILL {
-            // Before the new agent follows the command, nothing could tell it of the runner's end.
-            let folders = || fs::read_dir(hosts.dir.path()).unwrap().flatten();
-            let lease = || folders().find_map(|folder| fs::read(folder.path().join("lease")).ok());
-            let before = lease();
-            wait_until("it follows the command", || lease() != before);
-        } else {
-            std::thread::sleep(std::time::Duration::from_secs(1));
-        }
+        // Before the new agent follows the command, nothing could tell it of the runner's end.
+        let folders = || fs::read_dir(hosts.dir.path()).unwrap().flatten();
+        let lease = || folders().find_map(|folder| fs::read(folder.path().join("lease")).ok());
+        let before = lease();
+        block_until("it follows the command", || lease() != before);
         signal(run.id(), way);
-        let run = finish(run, LIMIT);
-        // A lease that runs out would take two minutes.
-        crate::process::wait_for("the topic is removed", LIMIT / 3, || nats.streams().are_gone());
+        let run = finish(run);
+        block_until("the topic is removed", || nats.streams().are_gone());
         if way == Signal::INT {
             assert_fails(&run, 130, "reached host a again");
             let delivery = &record(hosts.dir.path())["subjects"][0]["trials"][0]["delivery"];
             assert!(delivery["lost"] == 0 && delivery["received"].as_u64() > Some(50), "{delivery}");
         }
-        wait_until("the agents end", || !hosts.agents().into_iter().any(is_running));
+        block_until("the agents end", || !hosts.agents().into_iter().any(is_running));
     }
 }
 
@@ -181,11 +176,11 @@ fn long_check_a_run_survives_a_minute_without_its_runner() {
     let hosts = Hosts::start(&light_load("80s"));
     let nats = Nats::start();
     let run = hosts.begin_on_one(&super::compare(&nats));
-    wait_until("the load begins", || nats.streams().have_load());
+    block_until("the load begins", || nats.streams().have_load());
     signal(run.id(), Signal::STOP);
     std::thread::sleep(std::time::Duration::from_secs(65));
     signal(run.id(), Signal::CONT);
-    assert_fails(&finish(run, LIMIT), 0, "reached host a again");
+    assert_fails(&finish(run), 0, "reached host a again");
     complete_phase(&record(hosts.dir.path())["subjects"][0], 32_000);
     assert_eq!(hosts.leftovers(), 0);
 }
@@ -196,12 +191,12 @@ fn long_check_a_run_survives_a_host_that_closes_the_stream_and_refuses_for_a_whi
     let hosts = Hosts::start(&light_load("20s"));
     let nats = Nats::start();
     let run = hosts.begin_on_one(&super::compare(&nats));
-    wait_until("the load begins", || nats.streams().have_load());
+    block_until("the load begins", || nats.streams().have_load());
     hosts.set_program("exit 255");
     children_of(run.id()).into_iter().for_each(|child| signal(child, Signal::KILL));
     std::thread::sleep(std::time::Duration::from_secs(8));
     hosts.set_program("exec AGENT");
-    assert_fails(&finish(run, LIMIT), 0, "reached host a again");
+    assert_fails(&finish(run), 0, "reached host a again");
     complete_phase(&record(hosts.dir.path())["subjects"][0], 8_000);
 }
 
@@ -214,11 +209,11 @@ fn long_check_hosts_sweep_and_search_for_headroom_and_one_host_loads_a_pipeline(
     assert_exit(&hosts.run(&format!("{compare} --sweep shards=1,2")), 0);
     for hosts_used in ["a", "a,b"] {
         let run = hosts.begin_on(hosts_used, &format!("{compare} --rate 20/s --slo p50<5s --headroom 2"));
-        assert_fails(&finish(run, LIMIT), 0, "40/s");
+        assert_fails(&finish(run), 0, "40/s");
     }
     let pipeline = "compare pipeline --backends nats --at nats --rate 50/s --duration 1s --trials 1";
-    assert_fails(&finish(hosts.begin_on_one(pipeline), LIMIT), 2, "NATS_URL is not set");
+    assert_fails(&finish(hosts.begin_on_one(pipeline)), 2, "NATS_URL is not set");
     hosts.export_address_of(&nats);
-    assert_exit(&finish(hosts.begin_on_one(pipeline), LIMIT), 0);
+    assert_exit(&finish(hosts.begin_on_one(pipeline)), 0);
     assert_eq!(record(hosts.dir.path())["verdicts"]["delivery"], "kept");
 }
