@@ -32,11 +32,15 @@ mod case;
 mod curve;
 mod expect;
 mod faults;
+mod flags;
 mod limits;
 mod numbers;
 mod outputs;
 mod sentences;
+mod series;
 mod testbed;
+mod workloads;
+mod written;
 
 use queuebench_reports::run;
 
