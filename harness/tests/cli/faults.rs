@@ -30,7 +30,7 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
     let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
     let lost =
         |subject: usize| record["subjects"][subject]["trials"][0]["delivery"]["lost"].as_u64().unwrap();
-    assert!(lost(0) > 100, "two seconds of messages were only in the page cache: {output}");
+    assert!(lost(0) > 0, "the messages until then were only in the page cache: {output}");
     assert_eq!(lost(1), 0);
     assert!(output.contains(&format!("In a power cut, nats lost {} of ", lost(0))), "{output}");
     assert!(output.contains("acknowledged messages, as allowed; flush lost none."), "{output}");

@@ -122,7 +122,7 @@ fn a_load_ends_at_the_reserve_and_the_next_subject_has_the_disk_again() {
     for at in 0..2 {
         let trial = &record(dir.path())["subjects"][at]["trials"][0];
         assert!(trial["delivery"]["acknowledged"].as_u64() > Some(100), "{}", trial["delivery"]);
-        assert!(trial["phases"][0]["end_s"].as_f64() < Some(50.0));
+        assert!(trial["delivery"]["attempted"].as_u64() < Some(5_000), "the whole load has 6,000");
     }
 }
 

@@ -50,7 +50,6 @@ mod workloads;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
 
 use queuebench_waiting::block_until;
 
@@ -442,10 +441,10 @@ fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
 #[test]
 fn a_trial_that_somebody_else_stops_passes_no_gate() {
     let dir = with_profile(&QUICK.replace("300ms", "1h"));
-    let run = start(dir.path(), &[&COMPARE[..], &words("--trials 1 --gate p95<60s")].concat());
-    block_until("the load has begun", || !shards_of(run.id()).is_empty());
-    // Before it catches signals, this would kill it.
-    std::thread::sleep(Duration::from_millis(500));
+    let flags = format!("--trials 1 --gate p95<60s {}", metrics::FLAG);
+    let mut run = start(dir.path(), &[&COMPARE[..], &words(&flags)].concat());
+    // Before the shard catches signals, this one would kill it.
+    metrics::await_growth(&metrics::address_of(&mut run), "memory", &metrics::OF_A_QUEUE);
     signal(shards_of(run.id())[0], rustix::process::Signal::TERM);
     assert_exit(&finish(run), 1);
 }

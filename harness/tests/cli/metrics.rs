@@ -6,22 +6,26 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
 use queuebench_waiting::{DEADLINE, block_until};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::{
-    COMPARE, QUICK, assert_exit, assert_fails, finish, queuebench, record, start, text, with_profile, words,
+    COMPARE, QUICK, assert_exit, assert_fails, finish, queuebench, record, signal, start, text, with_profile,
+    words,
 };
 
 pub(super) const FLAG: &str = "--metrics 127.0.0.1:0";
+/// What grows while a queue has load.
+pub(super) const OF_A_QUEUE: [&str; 3] =
+    ["offered_messages_total", "response_seconds_count", "end_to_end_seconds_count"];
 
 /// The values of one scrape, by name and labels.
 pub(super) type Scrape = BTreeMap<String, f64>;
 
 /// Reads standard error up to the address, and no further.
-fn address_of(run: &mut Child) -> String {
+pub(super) fn address_of(run: &mut Child) -> String {
     let mut said = String::new();
     let mut lines = BufReader::with_capacity(1, run.stderr.as_mut().expect("it is piped"));
     while !said.ends_with("/metrics\n") {
@@ -43,25 +47,41 @@ fn exposition(address: &str) -> Option<String> {
     Some(request(address, "GET /metrics")?.split_once("\r\n\r\n").expect("a body").1.to_owned())
 }
 
-/// Scrapes until the run ends, and checks that no counter goes back.
-pub(super) fn scrape_until_end(mut run: Child) -> (Output, Vec<Scrape>) {
+fn scrape(address: &str) -> Option<Scrape> {
+    let body = exposition(address)?;
+    let samples = body.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+    Some(samples.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect())
+}
+
+/// Scrapes until the run ends, and checks that no counter goes back. Returns the last scrape.
+pub(super) fn scrape_until_end(mut run: Child) -> (Output, Scrape) {
     let address = address_of(&mut run);
     let ending = std::thread::spawn(|| finish(run));
-    let mut scrapes: Vec<Scrape> = Vec::new();
-    while let Some(body) = exposition(&address) {
-        let samples =
-            body.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
-        let scrape: Scrape =
-            samples.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect();
-        for (name, before) in
-            scrapes.last().into_iter().flatten().filter(|(name, _)| !name.contains("backlog"))
-        {
+    let mut last = Scrape::new();
+    block_until("the run stops serving its metrics", || {
+        let Some(scrape) = scrape(&address) else { return true };
+        for (name, before) in last.iter().filter(|(name, _)| !name.contains("backlog")) {
             assert!(scrape[name] >= *before, "{name} went back from {before} to {}", scrape[name]);
         }
-        scrapes.push(scrape);
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    (ending.join().expect("the run ends"), scrapes)
+        last = scrape;
+        false
+    });
+    (ending.join().expect("the run ends"), last)
+}
+
+/// Waits until the metrics with these `names` are above 0 in the phase `steady`, which also has a backlog.
+pub(super) fn await_growth(address: &str, subject: &str, names: &[&str]) {
+    let full_name = |name: &str| format!("queuebench_{name}{{subject=\"{subject}\",phase=\"steady\"}}");
+    block_until(&format!("{names:?} grow"), || {
+        let scrape = scrape(address).expect("the run goes on");
+        let have_grown = names.iter().all(|name| scrape.get(&full_name(name)) > Some(&0.0));
+        if have_grown && scrape.contains_key(&full_name("backlog_messages")) { Ok(()) } else { Err(scrape) }
+    });
+}
+
+pub(super) fn interrupt(run: Child) {
+    signal(run.id(), Signal::INT);
+    assert_exit(&finish(run), 130);
 }
 
 /// What the metrics of the first subject must be after the trials of these records.
@@ -88,26 +108,13 @@ fn of_records(records: &[Value]) -> Scrape {
     sums
 }
 
-/// The last scrape has the counts of the records. An earlier one had latencies of `phase` while its first trial ran.
+/// The last scrape has the counts of the records, and no backlog.
 #[track_caller]
-pub(super) fn assert_follow(scrapes: &[Scrape], records: &[Value], phase: &str) {
-    let last = scrapes.last().expect("the run was scraped");
+pub(super) fn assert_sums_up(last: &Scrape, records: &[Value]) {
     for (name, sum) in of_records(records) {
         assert_eq!(last.get(&name), Some(&sum), "{name}");
     }
-    let subject = &records[0]["subjects"][0];
-    let of = |name: &str| format!("queuebench_{name}{{subject={},phase=\"{phase}\"}}", subject["name"]);
-    let phases = subject["trials"][0]["phases"].as_array().expect("a list");
-    let of_first = phases.iter().find(|known| known["name"] == phase).expect("it ran");
-    let within_first = 1.0..of_first["response_us"]["count"].as_f64().expect("a count");
-    let mut growing = vec![of("offered_messages_total"), of("response_seconds_count")];
-    growing.extend([of("end_to_end_seconds_count")].into_iter().filter(|name| last.contains_key(name)));
-    for name in growing {
-        let is_live = |scrape: &Scrape| scrape.get(&name).is_some_and(|value| within_first.contains(value));
-        assert!(scrapes.iter().any(is_live), "{name} was not seen while the first trial ran");
-    }
-    assert!(scrapes.iter().any(|scrape| scrape.contains_key(&of("backlog_messages"))));
-    assert!(!last.contains_key(&of("backlog_messages")));
+    assert!(!last.keys().any(|name| name.contains("backlog_messages")), "{last:?}");
 }
 
 fn begin(dir: &Path, flags: &str) -> Child {
@@ -115,33 +122,46 @@ fn begin(dir: &Path, flags: &str) -> Child {
 }
 
 #[test]
-fn the_counters_of_a_sweep_grow_while_it_runs_and_end_at_the_sums_of_its_records() {
-    let dir =
-        with_profile(&QUICK.replace("300ms", "1s").replace("trials = 3", "window = '100ms'\ntrials = 1"));
-    let (run, scrapes) = scrape_until_end(begin(dir.path(), "--sweep consumers=1,2"));
+fn the_counters_of_a_sweep_end_at_the_sums_of_its_records() {
+    // The smaller queue rejects much of the closed phase, in which nobody reads.
+    let dir = with_profile(&format!("{QUICK}consumers = 'paused'\n[subjects.memory]\nfull = 'reject'"));
+    let (run, last) = scrape_until_end(begin(dir.path(), "--trials 1 --sweep capacity=10,5000"));
     assert_exit(&run, 0);
     let point = |number| {
         let path = dir.path().join(format!("reports/runs/latest/points/{number}/result.json"));
         serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
     };
-    assert_follow(&scrapes, &[point(1), point(2)], "steady");
+    assert_sums_up(&last, &[point(1), point(2)]);
+    assert!(
+        last[r#"queuebench_failed_messages_total{subject="memory",phase="burst",outcome="rejected"}"#] > 0.0
+    );
+}
+
+#[test]
+fn the_counters_grow_while_a_trial_runs() {
+    let dir = with_profile(&QUICK.replace("300ms", "1h"));
+    let mut run = begin(dir.path(), "--trials 1");
+    await_growth(&address_of(&mut run), "memory", &OF_A_QUEUE);
+    interrupt(run);
 }
 
 #[test]
 fn rejections_and_the_backlog_of_a_full_queue_show_while_it_is_full() {
     let dir = with_profile(
         "name = 'full'\ntrials = 1\nworkload.payload = '128B'\n\
-         window = '100ms'\nsubjects.memory = { capacity = 50, full = 'reject' }\nphase = [\n\
-         { name = 'fill', model = 'open', rate = '500/s', duration = '1s', consumers = 'paused' },\n\
-         { name = 'drain', model = 'open', rate = '100/s', duration = '100ms' }]",
+         window = '100ms'\nsubjects.memory = { capacity = 50, full = 'reject' }\n\
+         phase = [{ name = 'fill', model = 'open', rate = '500/s', duration = '1h', consumers = 'paused' }]",
     );
-    let (run, scrapes) = scrape_until_end(begin(dir.path(), ""));
-    assert_exit(&run, 0);
+    let mut run = begin(dir.path(), "");
+    let address = address_of(&mut run);
     let labels = r#"subject="memory",phase="fill""#;
     let rejected = format!(r#"queuebench_failed_messages_total{{{labels},outcome="rejected"}}"#);
     let backlog = format!("queuebench_backlog_messages{{{labels}}}");
-    assert!(scrapes.iter().any(|scrape| scrape.get(&backlog) == Some(&50.0) && scrape[&rejected] > 0.0));
-    assert_eq!(scrapes.last().unwrap()[&rejected], of_records(&[record(dir.path())])[&rejected]);
+    block_until("the full queue shows", || {
+        let scrape = scrape(&address).unwrap();
+        if scrape.get(&backlog) == Some(&50.0) && scrape[&rejected] > 0.0 { Ok(()) } else { Err(scrape) }
+    });
+    interrupt(run);
 }
 
 #[test]
@@ -229,7 +249,7 @@ fn prometheus_gets_the_last_counts_and_the_p95() {
 fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
     let dir =
         with_profile(&format!("{}[subjects.'a \"b\" \\']\nbackend = 'memory'", QUICK.replace("300ms", "1h")));
-    let mut run = start(dir.path(), &words(&format!("run quick.toml {FLAG}")));
+    let mut run = start(dir.path(), &words(&format!("run quick.toml --trials 1 {FLAG}")));
     let address = address_of(&mut run);
     // So many hold all connections, until the server closes them.
     let idle = Vec::from_iter((0..32).map(|_| TcpStream::connect(&address).unwrap()));
@@ -240,8 +260,7 @@ fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
         body = exposition(&address).unwrap();
         body.contains(r#"backlog_messages{subject="a \"b\" \\","#)
     });
-    crate::signal(run.id(), rustix::process::Signal::INT);
-    assert_exit(&finish(run), 130);
+    interrupt(run);
     fs::write(dir.path().join("metrics"), body).unwrap();
     let file = fs::File::open(dir.path().join("metrics")).unwrap();
     let checked = Command::new("promtool").args(["check", "metrics"]).stdin(file).output().unwrap();
@@ -253,9 +272,14 @@ fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
 #[ignore = "needs a store"]
 fn a_store_has_requests_and_no_deliveries() {
     let dir = with_profile("");
-    let load = "compare kv --backends kv --via native --replicas 1 --rate 100/s --duration 2s --trials 1";
-    let (run, scrapes) = scrape_until_end(start(dir.path(), &words(&format!("{load} {FLAG}"))));
+    let load = "compare kv --backends kv --via native --replicas 1 --rate 100/s --trials 1";
+    let begin = |duration| start(dir.path(), &words(&format!("{load} --duration {duration} {FLAG}")));
+    let mut endless = begin("1h");
+    await_growth(&address_of(&mut endless), "kv", &["offered_messages_total", "response_seconds_count"]);
+    interrupt(endless);
+
+    let (run, last) = scrape_until_end(begin("200ms"));
     assert_exit(&run, 0);
-    assert_follow(&scrapes, &[record(dir.path())], "steady");
-    assert!(!scrapes.iter().flatten().any(|(name, _)| name.contains("delivered")));
+    assert_sums_up(&last, &[record(dir.path())]);
+    assert!(!last.keys().any(|name| name.contains("delivered")));
 }

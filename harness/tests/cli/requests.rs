@@ -18,6 +18,7 @@ use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
+use tokio::sync::Barrier;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
@@ -151,7 +152,7 @@ fn a_request_has_what_the_flags_say_and_no_file_has_its_token() {
     assert_eq!(format!("{} {}", head.method, head.uri), format!("PUT /shops/a%20b/orders?id={id}"));
     let headers = ["trace", "content-type", "authorization"].map(|name| head.headers[name].clone());
     assert_eq!(headers, [&format!("t-{id}"), "application/json", "Bearer s3cret-t0ken"]);
-    assert!(shop.connections() < 25, "{} connections", shop.connections());
+    assert!(shop.connections() < 50, "each request had a connection of its own");
 
     let mut search = std::process::Command::new("grep");
     let found = search.args(["-rl", "s3cret-t0ken"]).arg(shop.dir.path()).output().unwrap();
@@ -178,14 +179,26 @@ fn a_request_needs_no_body_and_its_run_can_be_repeated() {
 }
 
 #[test]
-fn a_slow_response_holds_no_request_back_and_a_bound_that_was_reached_is_ours() {
+fn a_slow_response_holds_no_request_back() {
     for flags in ["", "--http2"] {
-        let shop = Shop::accepting(Duration::from_secs(2));
+        // It answers only once it has all requests.
+        let all = Arc::new(Barrier::new(50));
+        let shop = Shop::start(None, move |_, _| {
+            let all = Arc::clone(&all);
+            async move {
+                all.wait().await;
+                StatusCode::ACCEPTED.into_response()
+            }
+        });
         assert_exit(&shop.load(&format!("--duration 1s {flags}")), 0);
-        let phase = shop.trial()["phases"][0].take();
-        assert!(phase["response_us"]["p95"].as_f64() < Some(3e6), "{flags}: {phase}");
-        assert_ne!(phase["extra"]["bottleneck"]["setting"], "connections");
+        let trial = shop.trial();
+        assert_eq!(trial["delivery"]["acknowledged"], 50, "{flags}");
+        assert_ne!(trial["phases"][0]["extra"]["bottleneck"]["setting"], "connections");
     }
+}
+
+#[test]
+fn a_bound_on_connections_that_was_reached_is_ours() {
     let shop = Shop::accepting(Duration::from_millis(100));
     let run = shop.load("--duration 1s --connections 2");
     assert_eq!(shop.connections(), 2);

@@ -24,6 +24,17 @@ fn counts(dir: &Folder) -> Vec<[u64; 3]> {
     sizes.unwrap_or_default().into_iter().map(of_size).collect()
 }
 
+/// Holds the megabytes a second in the row of a size against the rate that the last phase reached.
+#[track_caller]
+fn assert_megabytes(dir: &Folder, row: &[&str], bytes_per_message: f64) {
+    let record = record(dir.path());
+    let phase = record["subjects"][0]["trials"][0]["phases"].as_array().and_then(|phases| phases.last());
+    let per_s = phase.and_then(|phase| phase["achieved_per_s"].as_f64()).expect("a rate");
+    let wanted = per_s * bytes_per_message / 1e6;
+    let shown: f64 = row[4].parse().expect("a number");
+    assert!((shown - wanted).abs() <= 0.01 * wanted, "{wanted}: {row:?}");
+}
+
 #[test]
 fn each_size_has_its_count_its_bytes_and_its_latency() {
     for (more, groups) in [("", 1), ("groups = 2", 2), ("[consumer]\nwork = '0.1ms'", 1)] {
@@ -39,8 +50,7 @@ fn each_size_has_its_count_its_bytes_and_its_latency() {
         let row = summary.lines().find(|line| line.contains("20 KiB")).unwrap_or_else(|| panic!("{summary}"));
         let cells = Vec::from_iter(row.split_whitespace());
         assert_eq!(cells[3], large.to_string(), "{row}");
-        let megabytes: f64 = cells[4].parse().unwrap();
-        assert!((megabytes / (large as f64 * 0.02048) - 1.0).abs() < 0.2, "{more}: {row}");
+        assert_megabytes(&dir, &cells, 20_480.0 * large as f64 / 1_000.0);
         assert!(page(dir.path()).contains("End-to-end latency of each size in steady"));
     }
 }
@@ -58,7 +68,7 @@ fn the_bytes_of_a_size_have_no_earlier_backlog_and_a_size_that_was_never_drawn_h
     let summary = text(&run.stdout);
     let row =
         |size| words(summary.lines().find(|line| line.contains(size)).unwrap_or_else(|| panic!("{summary}")));
-    assert!((0.8..1.2).contains(&row("10 kB")[4].parse::<f64>().unwrap()), "{summary}");
+    assert_megabytes(&dir, &row("10 kB"), 10_000.0);
     assert_eq!(row("20 kB")[3..], ["0", "0", "–", "–", "–", "–"]);
 }
 

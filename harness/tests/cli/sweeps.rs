@@ -1,4 +1,4 @@
-//! `--sweep`, and a load with its objective given by flags.
+//! `--sweep`, and a load with its objective given by flags. The model (`src/run/model/flags.rs`) has the verdicts.
 
 use queuebench_waiting::block_until;
 use rustix::process::Signal;
@@ -24,12 +24,12 @@ fn read(dir: &Path, name: &str) -> String {
 fn two_keys_are_swept_and_every_point_has_its_own_load_gates_and_rows() {
     let dir = with_profile(QUICK);
     let flags = "--backends memory --profile quick.toml --trials 1 --json --sweep rate=1k/s,100/s --sweep capacity=5000,6000 \
-                 --gate *.steady.throughput_per_s<150/s --slo response_p99_us<60s";
+                 --gate *.delivery.lost>0";
     let run = compare(dir.path(), flags);
     assert_fails(&run, 3, "for 4 trials at 4 points");
     let (summary, csv) = (summary(&run), read(dir.path(), "summary.csv"));
     assert_eq!(summary["verdicts"], json!({ "delivery": "kept", "consistency": null, "gate": "failed" }));
-    assert_eq!(summary["sweep"]["points"][0]["run"]["verdicts"]["gate"], "passed");
+    assert_eq!(summary["sweep"]["points"][0]["run"]["verdicts"]["gate"], "failed");
     for (at, (rate, sent, capacity)) in
         [("100/s", 30, 5000), ("1k/s", 300, 5000), ("100/s", 30, 6000), ("1k/s", 300, 6000)]
             .into_iter()
@@ -49,7 +49,7 @@ fn two_keys_are_swept_and_every_point_has_its_own_load_gates_and_rows() {
         assert!(csv.contains(&format!(",{rate},{capacity}\n")), "{csv}");
     }
     let page = page(dir.path());
-    assert!(page.contains("is met by memory") && page.contains("<svg") && !page.contains("Incomplete"));
+    assert!(page.contains("<svg") && !page.contains("Incomplete"));
 
     let report = |flags: &str| queuebench(dir.path(), &words(&format!("report {LATEST} {flags}")));
     assert_eq!(text(&report("--format csv").stdout), csv);
@@ -171,33 +171,22 @@ fn a_given_server_gets_no_higher_rate_unless_it_is_asked_for() {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
-fn flags_alone_give_a_verdict_and_leave_a_profile_that_runs() {
+fn flags_alone_give_a_load_and_leave_a_profile_that_runs() {
     let dir = with_profile(QUICK);
-    let flags = "--backends memory --rate 10/s --payload 2KiB --work 20ms --consumers 6 --duration 2s --trials 1 --json \
-                 --slo end_to_end_p99_us<60s --headroom 2";
+    let flags = "--backends memory --rate 10/s --payload 2KiB --work 20ms --consumers 6 --duration 1s --trials 1 --json \
+                 --slo response_p99_us<1ns";
     let run = compare(dir.path(), flags);
-    assert_exit(&run, 0);
+    assert_exit(&run, 3);
     let found = summary(&run);
-    let memory = &found["objective"]["subjects"][0];
-    assert!(
-        memory["verdict"] == "met" && memory["limited_by"].is_string() && memory["cpu_cores"].is_f64(),
-        "{memory}"
-    );
+    assert!(found["objective"]["subjects"][0]["cpu_cores"].is_f64(), "{}", found["objective"]);
     assert!(found["subjects"][0]["summary"]["steady"]["end_to_end_p50_us"]["median"].as_f64() > Some(19e3));
     assert_eq!(found["profile"]["workload"]["partitions"], 6);
     assert_eq!(found["profile"]["consumer"]["prefetch"], 1);
-    let search: Value = serde_json::from_str(&read(dir.path(), "headroom/result.json")).unwrap();
-    assert_eq!(search["capacity"]["subjects"][0]["probes"][0]["offered_per_s"], 20.0);
 
-    let again = queuebench(
-        dir.path(),
-        &words(&format!("run {LATEST}/profile.toml --json --slo response_p99_us<1ns")),
-    );
-    assert_exit(&again, 3);
+    let again = queuebench(dir.path(), &words(&format!("run {LATEST}/profile.toml --json")));
+    assert_exit(&again, 0);
     let again = summary(&again);
     for table in ["workload", "consumer", "phase"] {
         assert_eq!(again["profile"][table], found["profile"][table]);
     }
-    assert!(again["objective"]["subjects"][0]["reasons"][0].as_str().unwrap().starts_with("response p99 is"));
 }

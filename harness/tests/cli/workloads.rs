@@ -1,4 +1,4 @@
-//! Several workloads that run at the same time on one system.
+//! Several workloads that run at the same time on one system. The model (`src/run/model/workloads.rs`) has the verdicts.
 
 use std::fs;
 
@@ -29,52 +29,17 @@ fn in_one_line(output: &[u8]) -> String {
 }
 
 #[test]
-fn each_workload_has_its_own_messages_and_must_meet_a_limit_that_names_none() {
+fn each_workload_has_its_own_messages_charts_and_gates() {
     let dir = with_profile(PLATFORM);
-    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --gate p50<250ms")));
-    assert_exit(&run, 3);
+    let gate = "--gate *.*.export.p50<250ms";
+    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory {gate}"))), 3);
     assert_eq!([received(&dir, 1), received(&dir, 2)], [Some(300), Some(100)]);
-    let gates = [1, 2].map(|number| point(&dir, number)["verdicts"]["gate"].clone());
-    assert_eq!(gates, ["passed", "failed"], "pooled, the median would be that of a payment");
-    let summary = in_one_line(&run.stdout);
-    assert!(summary.contains("in export"), "{summary}");
-    assert!(summary.contains("During bulk, the p99 of payments"), "{summary}");
     let page = page(dir.path());
     assert!(page.contains("payments: end-to-end p95") && page.contains("export: end-to-end p95"));
-}
-
-#[test]
-fn a_limit_that_names_a_workload_leaves_the_others_alone() {
-    let dir = with_profile(PLATFORM);
-    let gates = "--gate *.*.payments.p50<250ms --gate *.calm.p50<250ms --gate *.export.delivery.lost==0";
-    assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --backends memory {gates}"))), 0);
-    let asked = [1, 2].map(|number| point(&dir, number)["asked"].as_array().map(Vec::len));
-    assert_eq!(asked, [Some(2), Some(1)]);
-    let later = |point| {
-        queuebench(
-            dir.path(),
-            &["report", &format!("reports/runs/latest/points/{point}"), "--gate", "*.*.export.p50<250ms"],
-        )
-    };
+    let later =
+        |point| queuebench(dir.path(), &words(&format!("report reports/runs/latest/points/{point} {gate}")));
     assert_fails(&later(1), 2, "matches nothing");
     assert_exit(&later(2), 3);
-}
-
-#[test]
-fn an_objective_is_met_only_if_every_workload_meets_it() {
-    let dir = with_profile(PLATFORM);
-    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --slo p50<250ms")));
-    assert_exit(&run, 3);
-    assert!(in_one_line(&run.stdout).contains("memory missed it in export"), "{}", text(&run.stdout));
-}
-
-#[test]
-fn an_objective_judges_a_workload_that_only_publishes_by_its_response_time() {
-    let dir = with_profile(&PLATFORM.replace("'300B'", "'300B', groups = 0"));
-    let run = queuebench(dir.path(), &words(&format!("{RUN} --backends memory --slo p50<1us")));
-    assert_exit(&run, 3);
-    assert!(in_one_line(&run.stdout).contains("missed it in every workload"), "{}", text(&run.stdout));
-    assert!(point(&dir, 1).to_string().contains("response_p50_us<1us"));
 }
 
 #[test]
@@ -122,19 +87,6 @@ fn a_sweep_reaches_the_key_of_one_workload() {
 }
 
 #[test]
-fn a_search_scales_all_rates_together_and_ends_where_one_workload_does() {
-    let dir = with_profile(PLATFORM);
-    let search =
-        "capacity --profile quick.toml --backends memory --slo p50<1s --from 100/s --step 500ms --limit 20s";
-    let run = queuebench(dir.path(), &words(search));
-    assert_exit(&run, 0);
-    let [payments, export] = [1, 2]
-        .map(|number| point(&dir, number)["capacity"]["subjects"][0]["highest_per_s"].as_f64().unwrap());
-    assert!((payments / export - 2.0).abs() < 1e-9 && export <= 50.0 + 1e-9, "{payments} and {export}");
-    assert!(in_one_line(&run.stdout).contains("/s of export together"), "{}", text(&run.stdout));
-}
-
-#[test]
 fn a_workload_at_top_speed_is_the_load_that_another_is_compared_under() {
     let closed = PLATFORM.replace(", export = '100/s' }", " }\nclosed = { export = 1 }");
     let dir = with_profile(&closed.replace(", consumer = { work = '20ms' }", ""));
@@ -150,8 +102,8 @@ fn a_workload_at_top_speed_is_the_load_that_another_is_compared_under() {
 
 #[test]
 fn a_latency_does_not_pass_on_the_few_messages_that_were_not_cleared() {
-    // A few hundred messages are minutes of work.
-    let closed = PLATFORM.replace(", export = '100/s' }", " }\nclosed = { export = 64 }");
+    // The first messages in flight are already two minutes of work.
+    let closed = PLATFORM.replace(", export = '100/s' }", " }\nclosed = { export = 256 }");
     let dir = with_profile(&closed.replace("'10KiB'", "'100B'").replace("'20ms'", "'500ms'"));
     let run =
         queuebench(dir.path(), &words(&format!("{RUN} --backends memory --gate *.bulk.export.p99<30s")));
@@ -201,8 +153,8 @@ fn one_fault_hits_all_workloads_of_several_shards() {
 }
 
 #[test]
-#[ignore = "needs NATS"]
-fn a_workload_that_sends_only_during_a_stall_has_no_throughput() {
+#[ignore = "needs NATS and a calm machine"]
+fn timed_a_workload_that_sends_only_during_a_stall_has_no_throughput() {
     let fault = "[[fault]]\nkind = 'pause'\nat = '300ms'\nduration = '2s'\n";
     let after =
         "[[phase]]\nname = 'after'\nmodel = 'open'\nrates = { payments = '200/s' }\nduration = '2s'\n";

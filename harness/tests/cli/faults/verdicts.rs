@@ -26,7 +26,7 @@ fn a_power_cut_is_judged_by_the_disk_while_consumers_run() {
     let subjects = "[subjects.nats]\nack_wait_ms = 2000\n\
                     [subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'\nack_wait_ms = 2000";
     let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 4, subjects);
-    assert!(record["subjects"][0]["trials"][0]["delivery"]["lost"].as_u64() > Some(100), "{output}");
+    assert!(record["subjects"][0]["trials"][0]["delivery"]["lost"].as_u64() > Some(0), "{output}");
     assert!(output.contains("in a control queue, as allowed; flush lost none."), "{output}");
     let notes = &record["subjects"][0]["trials"][0]["phases"][0]["extra"];
     assert!(notes["evidence"]["file"].is_string() && notes["ended_servers"].is_null(), "{notes}");

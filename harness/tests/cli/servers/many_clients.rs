@@ -105,8 +105,8 @@ fn relay_with_late_group(server: String) -> String {
 }
 
 #[test]
-#[ignore = "needs Redis"]
-fn one_late_group_of_32_is_named_and_misses_the_limit_that_all_together_meet() {
+#[ignore = "needs Redis and a calm machine"]
+fn timed_one_late_group_of_32_is_named_and_misses_the_limit_that_all_together_meet() {
     let mut host = Host::start("redis", ProcessCrash, "");
     host.address = relay_with_late_group(host.address.clone());
     let run = host.load("", "duration = '2s'", "--groups 32 --rate 10/s --gate p95<900ms");

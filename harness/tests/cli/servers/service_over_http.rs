@@ -89,11 +89,11 @@ fn a_result_that_comes_before_the_response_with_its_id_keeps_its_time() {
     let shop = host.open_shop("bills", Duration::from_secs(1), usize::MAX);
     for place in ["body.id", "header.Location"] {
         let flags = format!("--results bills --match body.number --id-from {place} --expect body.amount=1");
-        assert_exit(
-            &host.load_shop(&shop, &format!("{flags} --gate p50<900ms --gate response_p50_us>900ms")),
-            0,
-        );
+        assert_exit(&host.load_shop(&shop, &format!("{flags} --gate response_p50_us>900ms")), 0);
         let trial = host.only_trial();
+        let [result_us, response_us] = ["end_to_end_us", "response_us"]
+            .map(|latency| trial["phases"][0][latency]["min"].as_f64().unwrap());
+        assert!(result_us < response_us, "{result_us} and {response_us}");
         let results = &trial["phases"][0]["extra"]["service"]["results"];
         assert_eq!([&trial["delivery"]["received"], &results["of_others"]], [20, 0]);
     }
