@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{PROGRAM, QUICK, assert_exit, assert_fails, with_profile};
+use super::{Folder, PROGRAM, QUICK, assert_exit, assert_fails, with_profile};
 
+const JUNIT: &str = "reports/runs/slow-down/junit.xml";
 const PROFILE: &str = r#"
 name = "quick"
 workload = { payload = "128B", consumers = 8 }
@@ -28,14 +29,32 @@ fn shell(dir: &Path, line: &str) -> Output {
         .expect("there is a shell")
 }
 
+/// A repository whose branch `main` has the profile.
+fn repository() -> Folder {
+    let dir = with_profile(PROFILE);
+    let commit = "git init -q -b main && git add . && git -c user.name=test -c user.email= commit -qm base";
+    assert_exit(&shell(dir.path(), commit), 0);
+    dir
+}
+
+#[test]
+#[ignore = "needs Git"]
+fn a_command_that_measures_nothing_fails_the_job_and_leaves_no_report_of_the_last_one() {
+    let dir = repository();
+    let shell = |line: &str| shell(dir.path(), line);
+    assert_exit(&shell(&format!("mkdir -p reports/runs/slow-down && echo '<testsuites/>' >{JUNIT}")), 0);
+    assert_fails(&shell("base-and-change.sh main true"), 1, "The base could not be measured");
+    assert!(std::fs::read_to_string(dir.path().join(JUNIT)).unwrap().contains("<error "));
+    assert_fails(&shell("base-and-change.sh nowhere true"), 2, "BASE is a commit");
+    assert_exit(&shell("test $(git worktree list | wc -l) = 1"), 0);
+}
+
 #[test]
 #[ignore = "needs more than ten seconds"]
-fn a_slower_change_fails_the_job_and_still_gets_its_reports() {
-    let dir = with_profile(PROFILE);
+fn long_check_a_slower_change_fails_the_job_and_still_gets_its_reports() {
+    let dir = repository();
     let shell = |line: &str| shell(dir.path(), line);
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).expect("the job wrote it");
-    let commit = "git init -q -b main && git add . && git -c user.name=test -c user.email= commit -qm base";
-    assert_exit(&shell(commit), 0);
     // The base lacks this command. The slow-down is in the profile, so the baseline has another load. Without the
     // budget, a busy machine would get further trials.
     let measure = "#!/bin/sh\nexec queuebench run quick.toml --any-baseline --budget 1s \"$@\"\n";
@@ -43,15 +62,10 @@ fn a_slower_change_fails_the_job_and_still_gets_its_reports() {
     assert_exit(&shell("chmod +x measure && sed -i.old s/1ms/1s/ quick.toml"), 0);
 
     assert_fails(&shell("base-and-change.sh main ./measure"), 3, "✗ p95 <= 1.2x baseline");
-    let junit = read("reports/runs/slow-down/junit.xml");
+    let junit = read(JUNIT);
     assert!(junit.contains("<failure type=\"failure\" message=\"✗ p95 &lt;= 1.2x baseline"), "{junit}");
     let summary = read("job-summary.md");
     assert!(summary.contains("Gate failed") && summary.contains("in main"), "{summary}");
-
-    // A command that measures nothing must not pass, nor leave the reports of the last job.
-    assert_fails(&shell("base-and-change.sh main true"), 1, "The base could not be measured");
-    assert!(read("reports/runs/slow-down/junit.xml").contains("<error "));
-    assert_fails(&shell("base-and-change.sh nowhere ./measure"), 2, "BASE is a commit");
     assert_exit(&shell("test $(git worktree list | wc -l) = 1"), 0);
 }
 

@@ -82,7 +82,7 @@ fn a_death_is_measured(nodes: u32, via: &str) {
 
 #[test]
 #[ignore = "needs more than ten seconds"]
-fn a_death_among_three_child_processes_is_measured_and_nothing_acknowledged_is_lost() {
+fn long_check_a_death_among_three_child_processes_is_measured_and_nothing_acknowledged_is_lost() {
     a_death_is_measured(3, "native");
 }
 

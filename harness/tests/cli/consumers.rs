@@ -32,11 +32,8 @@ fn trials(run: &Run) -> impl Iterator<Item = (&str, &Trial, ConsumerFigures)> {
     })
 }
 
-#[test]
-#[ignore = "needs NATS and Kafka"]
-fn workers_and_partitions_cap_the_rate() {
-    let (run, page) =
-        run(&profile("consumers = 4, partitions = 2", "60/s", "2s", "work = '100ms'"), "nats,kafka");
+fn assert_workers_cap_the_rate(servers: &str) {
+    let (run, page) = run(&profile("consumers = 4, partitions = 2", "60/s", "2s", "work = '100ms'"), servers);
     for (name, trial, figures) in trials(&run) {
         let workers = figures.done_by_consumer.iter().filter(|done| **done > 0).count();
         assert_eq!(workers, if name == "kafka" { 2 } else { 4 }, "{name}: {figures:?}");
@@ -44,6 +41,18 @@ fn workers_and_partitions_cap_the_rate() {
         assert!(trial.phases[0].end_to_end_us.mean - figures.waiting_us.mean > 95_000.0, "{name}");
         assert!(name != "kafka" || page.contains("2 of 4 consumers had no partition"));
     }
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn workers_cap_the_rate() {
+    assert_workers_cap_the_rate("nats");
+}
+
+#[test]
+#[ignore = "needs Kafka"]
+fn long_check_the_partitions_of_kafka_cap_the_workers() {
+    assert_workers_cap_the_rate("kafka");
 }
 
 #[test]
@@ -64,14 +73,11 @@ fn the_workers_of_several_shards_add_up() {
     }
 }
 
-#[test]
-#[ignore = "needs several brokers"]
-fn every_backend_retries_and_dead_letters_the_same_messages() {
+fn assert_retries_as_memory_does(servers: &str) {
     let consumer =
         "work = '1ms'; concurrency = 8; fail = '30%'; always_fail = '5%'; max_attempts = 4; backoff = '50ms'";
-    let (run, page) =
-        run(&profile("consumers = 2", "250/s", "2s", consumer), "postgres,redis,nats,rabbitmq,kafka");
-    let (.., of_memory) = trials(&run).next().unwrap();
+    let (run, page) = run(&profile("consumers = 2", "500/s", "1s", consumer), servers);
+    let (.., of_memory) = trials(&run).next().expect("a trial");
     // 500 × (0.95 × (1 + 0.3 + 0.09 + 0.027) + 0.05 × 4) = 773
     assert!((670..880).contains(&of_memory.deliveries) && of_memory.dead_lettered > 0, "{of_memory:?}");
     for (name, trial, figures) in trials(&run) {
@@ -87,17 +93,39 @@ fn every_backend_retries_and_dead_letters_the_same_messages() {
 }
 
 #[test]
+#[ignore = "needs NATS and Redis"]
+fn nats_and_redis_retry_and_dead_letter_the_same_messages() {
+    assert_retries_as_memory_does("nats,redis");
+}
+
+#[test]
 #[ignore = "needs several brokers"]
-fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
+fn long_check_every_backend_retries_and_dead_letters_the_same_messages() {
+    assert_retries_as_memory_does("postgres,nats,rabbitmq,kafka");
+}
+
+fn assert_a_joining_consumer_takes_over(backends: &str) {
     let consumer = "work = '20ms'; event = [{ at = '500ms', kind = 'join' }, { at = '1s', kind = 'leave' }, \
                     { at = '2s', kind = 'slow', factor = 5, duration = '900ms' }]";
-    let (run, page) = run(&profile("consumers = 1", "60/s", "3s", consumer), "postgres,redis,nats");
+    let (run, page) = run_on(&profile("consumers = 1", "60/s", "3s", consumer), backends);
     for (name, trial, figures) in trials(&run) {
         assert_eq!(figures.done, trial.delivery.acknowledged, "{name}");
         assert!(figures.done_by_consumer[0] <= 51, "{name}: {figures:?}");
         assert!(figures.planned_work_s > 0.02 * figures.deliveries as f64 + 0.07, "{name}: nobody was slow");
     }
     assert!(page.contains("after 1 consumer left"));
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_consumer_that_joins_takes_over_from_one_that_leaves() {
+    assert_a_joining_consumer_takes_over("nats");
+}
+
+#[test]
+#[ignore = "needs several brokers"]
+fn long_check_a_consumer_that_joins_takes_over_on_every_backend() {
+    assert_a_joining_consumer_takes_over("memory,postgres,redis");
 }
 
 #[test]
@@ -115,7 +143,7 @@ fn postgres_delays_messages_under_a_long_transaction() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
+fn long_check_a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
     // All rows become due between two polls.
     let rest = "delay = '2s'; [[fault]]; at = '500ms'; kind = 'kill-consumer'; \
                 [subjects.postgres]; poll_interval_ms = 6000; ack_wait_ms = 1000";
@@ -144,17 +172,27 @@ fn long_check_stock_clients_and_classic_queues_retry_beyond_twenty_attempts() {
     assert!(page(dir.path()).contains("not flushed, classic queue"));
 }
 
-#[test]
-#[ignore = "needs several brokers"]
-fn timed_busy_workers_finish_what_arithmetic_says() {
+fn assert_busy_workers_finish_what_arithmetic_says(backends: &str) {
     let profile = profile("consumers = 4", "120/s", "3s", "work = '50ms'");
-    for (name, trial, _) in trials(&run(&profile, "postgres,redis,nats,rabbitmq").0) {
+    for (name, trial, _) in trials(&run_on(&profile, backends).0) {
         assert!(
             (72.0..=88.0).contains(&trial.phases[0].received_per_s),
             "{name}: {}",
             trial.phases[0].received_per_s
         );
     }
+}
+
+#[test]
+#[ignore = "needs NATS and a calm machine"]
+fn timed_busy_workers_finish_what_arithmetic_says() {
+    assert_busy_workers_finish_what_arithmetic_says("nats");
+}
+
+#[test]
+#[ignore = "needs several brokers and a calm machine"]
+fn long_check_busy_workers_of_every_backend_on_a_calm_machine() {
+    assert_busy_workers_finish_what_arithmetic_says("memory,postgres,redis,rabbitmq");
 }
 
 #[test]
@@ -171,7 +209,7 @@ fn nats_delays_messages_with_its_schedules_and_they_can_fail() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_prefetch_of_one_does_not_keep_the_backlog_of_a_closed_phase_past_the_deadline() {
+fn long_check_a_prefetch_of_one_does_not_keep_the_backlog_of_a_closed_phase_past_the_deadline() {
     let profile = profile("consumers = 1", "", "2s", "prefetch = 1")
         .replace("'open', rate = ''", "'closed', in_flight = 100");
     for (name, trial, figures) in trials(&run(&profile, "postgres").0) {

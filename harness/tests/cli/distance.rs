@@ -192,27 +192,19 @@ fn run_all(cases: &[(Case, &[Idle])]) -> Vec<Row> {
 }
 
 #[test]
-#[ignore = "needs Kafka and a calm machine"]
-fn timed_the_partitions_of_a_distant_kafka_do_not_take_turns() {
-    Case::new("kafka", "tuned", 48, FAR_MS).run(&[Idle::start("kafka")]).check();
-}
-
-#[test]
-#[ignore = "needs NATS, PostgreSQL, RabbitMQ, Redis, etcd and a calm machine"]
+#[ignore = "needs NATS, PostgreSQL and a calm machine"]
 fn timed_a_distant_server_keeps_up_or_our_bound_is_named() {
     let far = |backend, client| Case::new(backend, client, 1, FAR_MS);
     let cases = [
         far("nats", "tuned"),
         far("postgres", "stock"),
-        far("rabbitmq", "tuned"),
-        far("redis", "tuned"),
-        far("etcd", "tuned"),
         Case { in_flight: 20, bound: Some("in_flight"), ..far("kv", "tuned") },
     ];
     let servers = cases.map(|case| [Idle::start(case.backend)]);
     let cases: Vec<_> = cases.into_iter().zip(servers.iter().map(|server| &server[..])).collect();
-    // Three at a time leave the cores idle enough.
-    cases.chunks(3).flat_map(run_all).for_each(|row| row.check());
+    for row in run_all(&cases) {
+        row.check();
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn a_server_that_comes_back_empty_is_found_although_consumers_kept_up() {
 
 #[test]
 #[ignore = "needs NATS and FUSE"]
-fn a_power_cut_under_a_pipeline_shows_what_its_broker_had_not_flushed() {
+fn long_check_a_power_cut_under_a_pipeline_shows_what_its_broker_had_not_flushed() {
     let dir = load("{ at = '2s', kind = 'power-cut', duration = '100ms' }", 5, 3, "[subjects.pipeline-nats]");
     let output = text(&queuebench(dir.path(), &words(RUN)).stdout);
     let (trial, notes) = first_trial(&dir);
@@ -97,20 +97,29 @@ fn a_limit_of_the_server_is_not_a_full_disk() {
     assert!(notes["cut_short"].is_null() && !text(&run.stdout).contains("disk was full"), "{notes}");
 }
 
+fn assert_eviction_is_counted(consumers: &str, client: &str) {
+    let settings = "server_settings = { maxmemory = '4mb', maxmemory-policy = 'allkeys-lru' }";
+    let subject = format!("[subjects.redis]\nclient = '{client}'\n{settings}");
+    let dir = load("", 400, 2, &format!("consumers = '{consumers}'\n{subject}"));
+    let output = words(&text(&queuebench(dir.path(), &words(RUN)).stdout)).join(" ");
+    let (trial, _) = first_trial(&dir);
+    // 4 MB hold fewer than 512 of the 800 messages.
+    assert_eq!(trial["delivery"]["acknowledged"], 800, "{output}");
+    assert!(trial["delivery"]["received"].as_u64() < Some(512), "{output}");
+    assert!(output.contains("messages are missing") && output.contains("allkeys-lru"), "{output}");
+}
+
 #[test]
 #[ignore = "needs Redis"]
 fn the_messages_of_an_evicted_stream_are_counted_and_the_policy_is_named() {
-    let settings = "server_settings = { maxmemory = '4mb', maxmemory-policy = 'allkeys-lru' }";
-    for (consumers, client) in [("absent", "tuned"), ("paused", "tuned"), ("paused", "stock")] {
-        let subject = format!("[subjects.redis]\nclient = '{client}'\n{settings}");
-        let dir = load("", 400, 2, &format!("consumers = '{consumers}'\n{subject}"));
-        let output = words(&text(&queuebench(dir.path(), &words(RUN)).stdout)).join(" ");
-        let (trial, _) = first_trial(&dir);
-        // 4 MB hold fewer than 512 of the 800 messages.
-        assert_eq!(trial["delivery"]["acknowledged"], 800, "{output}");
-        assert!(trial["delivery"]["received"].as_u64() < Some(512), "{output}");
-        assert!(output.contains("messages are missing") && output.contains("allkeys-lru"), "{output}");
-    }
+    assert_eviction_is_counted("paused", "tuned");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_an_eviction_is_counted_without_consumers_and_with_the_stock_client() {
+    assert_eviction_is_counted("absent", "tuned");
+    assert_eviction_is_counted("paused", "stock");
 }
 
 #[test]

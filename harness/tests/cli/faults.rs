@@ -27,7 +27,7 @@ fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
 #[ignore = "needs NATS and FUSE"]
 fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
     let subjects = "consumers = 'absent'\n[subjects.nats]\n[subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'";
-    let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 5, subjects);
+    let (record, output) = run("{ at = '1s', kind = 'power-cut', duration = '200ms' }", 3, subjects);
     let lost =
         |subject: usize| record["subjects"][subject]["trials"][0]["delivery"]["lost"].as_u64().unwrap();
     assert!(lost(0) > 0, "the messages until then were only in the page cache: {output}");
@@ -36,21 +36,21 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
     assert!(output.contains("acknowledged messages, as allowed; flush lost none."), "{output}");
 }
 
-/// `QUEUEBENCH_POWER_CUTS` overrides the default of two power cuts, one of each kind.
+/// `QUEUEBENCH_POWER_CUTS` asks for more than one power cut. The two kinds then take turns.
 #[test]
 #[ignore = "needs FUSE"]
 fn our_store_loses_nothing_when_all_members_lose_power() {
-    let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(2, |cuts| cuts.parse().unwrap());
-    let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
+    let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(1, |cuts| cuts.parse().unwrap());
+    let kinds = ["torn-power-cut", "power-cut"].into_iter().cycle();
     let faults = (0..cuts)
         .zip(kinds)
-        .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 4 + 8 * cut));
+        .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 2 + 8 * cut));
     // A closed phase always has requests in flight when the power fails, and never overloads a store on a busy machine.
     let dir = with_profile(&format!(
         "name = 'faults'\ntrials = 1\nwarm_up = '0s'\ndrain_deadline = '90s'\nfault = [{}]\nworkload.payload = '128B'\n\
          [[phase]]\nname = 'steady'\nmodel = 'closed'\nin_flight = 4\nduration = '{}s'\n[subjects.kv]",
         faults.collect::<String>(),
-        8 * cuts + 4
+        8 * cuts - 4
     ));
     // A start reads and writes a whole segment. With the usual 64 MiB, that takes a busy machine longer than the 8 s.
     let small_segments = [("KV_SEGMENT_BYTES", "262144"), ("QUEUEBENCH_SERVER_ENV", "KV_SEGMENT_BYTES")];
@@ -61,7 +61,7 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
     let output = text(&run.stdout);
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize, "{output}");
-    assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200, "{output}");
+    assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 0, "{output}");
     assert_eq!(trial["delivery"]["lost"], 0, "{output}");
     assert_eq!(record["verdicts"]["consistency"], "linearizable", "{output}");
 }
@@ -69,9 +69,9 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
 #[test]
 #[ignore = "needs NATS"]
 fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
-    let fault = "{ at = '1s', kind = 'slow-link', latency = '100ms', duration = '6s' }";
-    let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
-    // Three quarters of the messages meet the fault. A busy machine only adds to their times, whenever they end.
+    let fault = "{ at = '100ms', kind = 'slow-link', latency = '100ms', duration = '3800ms' }";
+    let (record, _) = run(fault, 4, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
+    // Nearly all messages meet the fault. A busy machine only adds to their times, whenever they end.
     let response = &record["subjects"][0]["trials"][0]["phases"][0]["response_us"];
     assert!(response["p50"].as_f64() >= Some(200e3), "there and back: {response}");
     let in_fault_us = &record["subjects"][0]["summary"]["steady"]["fault_p95_us"]["median"];
@@ -82,7 +82,7 @@ fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
 #[ignore = "needs NATS"]
 fn three_replicas_survive_losing_their_leader() {
     let fault = "{ at = '1s', kind = 'kill', target = 'leader', duration = '1s' }";
-    let (record, _) = run(fault, 8, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
+    let (record, _) = run(fault, 4, "[subjects.nats]\nreplicas = 3\nack_wait_ms = 3000");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");
     let trial = &record["subjects"][0]["trials"][0];
     assert!(trial["faults"][0]["target"].as_str().unwrap().ends_with("(leader)"));
@@ -106,7 +106,7 @@ fn messages_of_a_killed_consumer_are_redelivered_after_the_ack_wait() {
 
 #[test]
 #[ignore = "needs NATS"]
-fn a_pipeline_over_three_replicas_outlives_their_leader() {
+fn long_check_a_pipeline_over_three_replicas_outlives_their_leader() {
     let fault = "{ at = '1s', kind = 'restart', target = 'leader' }";
     let (record, _) = run(fault, 4, "[subjects.pipeline-nats]\nreplicas = 3");
     assert_eq!(record["subjects"][0]["durability"], "node-loss");

@@ -16,7 +16,7 @@ fn run(seconds: u32, rest: &str) -> (Run, String) {
 
 #[test]
 #[ignore = "needs Kafka"]
-fn leader_only_acks_do_not_promise_what_the_replicas_would() {
+fn long_check_leader_only_acks_do_not_promise_what_the_replicas_would() {
     let (run, page) = run(
         2,
         "workload = { payload = '128B' }

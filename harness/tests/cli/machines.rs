@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 
 use queuebench_testcontainers::Storage;
 
+use super::nats::Nats;
 use super::{
     PROGRAM, assert_exit, assert_fails, command, page, queuebench, record, text, with_profile, words,
 };
@@ -29,21 +30,29 @@ pub(super) fn with_own_mounts(dir: &Path, script: &str) -> std::io::Result<Outpu
     shell.current_dir(dir).env_remove("QUEUEBENCH_REQUIRE").output()
 }
 
+fn assert_servers_take_the_load(flags: &str) {
+    let dir = with_profile(LOAD);
+    // The build of a missing server would inherit the variables.
+    drop(Nats::start());
+    let run = compare(dir.path(), &format!("{flags} --require all"))
+        .envs([("PGDATA", "/nowhere"), ("LC_ALL", "xx_XX.UTF-8"), ("GOMEMLIMIT", "much")])
+        .output();
+    assert_exit(&run.expect("the program starts"), 0);
+    for subject in record(dir.path())["subjects"].as_array().expect("a list") {
+        assert_eq!(subject["trials"][0]["delivery"]["rejected"], 0, "{}", subject["name"]);
+    }
+}
+
 #[test]
 #[ignore = "needs several brokers"]
 fn servers_inherit_no_variables_and_are_sized_for_the_load() {
-    let dir = with_profile(LOAD);
-    // The build of a missing server would inherit the variables.
-    assert_exit(&compare(dir.path(), "--backends nats").output().unwrap(), 0);
-    for more in ["--backends nats,redis,postgres --payload 2MiB", "--backends postgres --consumers 210"] {
-        let run = compare(dir.path(), &format!("{more} --require all"))
-            .envs([("PGDATA", "/nowhere"), ("LC_ALL", "xx_XX.UTF-8"), ("GOMEMLIMIT", "much")])
-            .output();
-        assert_exit(&run.unwrap(), 0);
-        for subject in record(dir.path())["subjects"].as_array().unwrap() {
-            assert_eq!(subject["trials"][0]["delivery"]["rejected"], 0, "{}", subject["name"]);
-        }
-    }
+    assert_servers_take_the_load("--backends nats,redis,postgres --payload 2MiB");
+}
+
+#[test]
+#[ignore = "needs NATS and PostgreSQL"]
+fn long_check_postgres_is_sized_for_many_consumers() {
+    assert_servers_take_the_load("--backends postgres --consumers 210");
 }
 
 #[test]

@@ -430,7 +430,7 @@ fn a_named_subject_that_cannot_be_started_is_5() {
 #[test]
 fn a_signal_ends_a_run_with_130_and_keeps_what_was_measured() {
     let dir = with_profile(&QUICK.replace("300ms", "1h"));
-    let run = start(dir.path(), &COMPARE);
+    let run = start(dir.path(), &[&COMPARE[..], &["--trials", "2"]].concat());
     let pid = run.id();
     block_until("the load has begun", || !shards_of(pid).is_empty());
     signal(pid, rustix::process::Signal::INT);
@@ -463,7 +463,7 @@ fn under_nohup_a_run_outlives_its_terminal() {
 #[test]
 fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
     let dir = with_profile(&QUICK.replace("300ms", "3s"));
-    let mut run = start(dir.path(), &COMPARE);
+    let mut run = start(dir.path(), &[&COMPARE[..], &["--trials", "2"]].concat());
     let pid = run.id();
     let runs = dir.path().join("reports/runs");
     // The record is written after every trial; a second shard means that the first trial is in it.
@@ -513,7 +513,7 @@ fn a_run_goes_on_when_a_build_replaces_its_program() {
     let program = dir.path().join("queuebench");
     std::fs::hard_link(PROGRAM, &program).unwrap();
     let child = Command::new(&program)
-        .args(words("compare queues --profile smoke --trials 1 --backends memory"))
+        .args(words("compare queues --rate 100/s --duration 100ms --trials 1 --backends memory"))
         .current_dir(dir.path())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

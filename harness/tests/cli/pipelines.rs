@@ -7,21 +7,34 @@ fn pipeline<'a>(more: &[&'a str]) -> Vec<&'a str> {
     ["compare", "pipeline", "--backends", "memory"].iter().chain(more).copied().collect()
 }
 
-#[test]
-#[ignore = "needs more than ten seconds"]
-fn processors_are_compared_by_their_number_and_the_law_is_fitted() {
-    let profile = "name = \"rush\"\ntrials = 1\n[workload]\npayload = \"100B\"\nkeys = { kind = \"none\" }\n\
-        [[phase]]\nname = \"rush\"\nmodel = \"closed\"\nin_flight = 16\nduration = \"1s\"\n";
-    let dir = with_profile(profile);
-    let run = queuebench(dir.path(), &pipeline(&["--profile", "quick.toml", "--processors", "1,2,3,4"]));
-    assert_exit(&run, 0);
+/// Compares pipelines with up to so many processors under a `load`, and returns the page.
+fn compare_processors(most: usize, load: &str) -> String {
+    let dir = with_profile(&format!(
+        "name = 'rush'\ntrials = 1\n[workload]\npayload = '100B'\nkeys = {{ kind = 'none' }}\n\
+         [[phase]]\nname = 'rush'\n{load}"
+    ));
+    let counts = Vec::from_iter((1..=most).map(|count| count.to_string())).join(",");
+    assert_exit(&queuebench(dir.path(), &pipeline(&["--profile", "quick.toml", "--processors", &counts])), 0);
     let record = record(dir.path());
-    for (subject, count) in record["subjects"].as_array().expect("subjects").iter().zip(1..) {
+    for count in 1..=most {
+        let subject = &record["subjects"][count - 1];
         assert_eq!(subject["name"], format!("pipeline-memory-x{count}"));
         assert_eq!(subject["settings"]["processors"], count);
         assert_eq!(subject["trials"][0]["delivery"]["lost"], 0);
     }
-    let page = page(dir.path());
+    page(dir.path())
+}
+
+#[test]
+fn processors_are_compared_by_their_number() {
+    let page = compare_processors(2, "model = 'open'\nrate = '100/s'\nduration = '200ms'");
+    assert!(page.contains("pipeline-memory-x2"));
+}
+
+#[test]
+#[ignore = "needs more than ten seconds"]
+fn long_check_the_law_is_fitted_to_four_numbers_of_processors() {
+    let page = compare_processors(4, "model = 'closed'\nin_flight = 16\nduration = '1s'");
     assert!(
         page.contains("universal scalability law") && page.contains("contention"),
         "the law is not drawn"
@@ -63,7 +76,7 @@ fn a_soak_checks_for_resource_growth() {
 
 #[test]
 #[ignore = "needs NATS and Kafka"]
-fn a_sweep_gives_each_strategy_to_the_processors() {
+fn long_check_a_sweep_gives_each_strategy_to_the_processors() {
     let dir = Folder::new();
     let line = "compare pipeline --backends composite --rate 50/s --duration 1s --trials 1 --require all \
                 --sweep strategy=fail-fast,best-effort";

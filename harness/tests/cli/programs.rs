@@ -175,20 +175,12 @@ fn troubled(trouble: &str, keys: &str) -> String {
     format!("command = ['python3', {TROUBLED:?}]\nsettings.trouble = '{trouble}'\n{keys}")
 }
 
-#[test]
-#[ignore = "needs Python, and more than ten seconds"]
-fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
-    let cases = [
-        ("raise retry", 0, "none lost"),
-        ("raise", 1, "started 1 of the jobs and written neither"),
-        ("raise say retry", 0, "1 attempt failed): 0 done twice"),
-        ("raise say", 4, "own lost 1 of 100"),
-        ("raise say uncounted", 1, "cannot count the jobs that its workers have"),
-        ("raise retry die", 0, "1 attempt ended by a process that died): 0 done twice"),
-        ("repeat uncounted", 0, ": 1 done twice"),
-    ];
-    let runs = cases.map(|(trouble, ..)| {
-        let dir = profile("drain_deadline = '8s'", &[("own", troubled(trouble, ""))]);
+/// Each case has a trouble, the exit code, and words of the page.
+fn assert_outcomes<const N: usize>(cases: [(&str, i32, &str); N]) {
+    let runs = cases.map(|(trouble, code, _)| {
+        // Only a run that stays unverified waits for its deadline.
+        let deadline = if code == 1 { "drain_deadline = '8s'" } else { "" };
+        let dir = profile(deadline, &[("own", troubled(trouble, ""))]);
         (start(dir.path(), &RUN), dir)
     });
     for ((run, dir), (trouble, code, wanted)) in runs.into_iter().zip(cases) {
@@ -197,15 +189,37 @@ fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
         assert!(code != 0 || trial(dir.path(), 0)["delivery"]["lost"] == 0, "{trouble}");
         assert!(page.contains(wanted) && page.contains("Program memory"), "{trouble}");
         assert!(!page.contains("queue still had") && !page.contains("1 still queued"), "{trouble}");
-        let logs = std::fs::read_dir(dir.path().join("reports/runs/latest/logs")).unwrap().flatten();
+        let logs =
+            std::fs::read_dir(dir.path().join("reports/runs/latest/logs")).expect("the logs").flatten();
         let mut logs = logs.filter_map(|it| std::fs::read_to_string(it.path().join("worker-1.log")).ok());
         assert!(logs.any(|log| log.contains("trouble with")), "{trouble}");
     }
 }
 
 #[test]
+#[ignore = "needs Python, and more than ten seconds"]
+fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
+    assert_outcomes([
+        ("raise", 1, "started 1 of the jobs and written neither"),
+        ("raise say", 4, "own lost 1 of 100"),
+        ("raise retry die", 0, "1 attempt ended by a process that died): 0 done twice"),
+    ]);
+}
+
+#[test]
+#[ignore = "needs Python, and more than ten seconds"]
+fn long_check_a_job_that_is_retried_repeated_or_not_counted_is_not_lost() {
+    assert_outcomes([
+        ("raise retry", 0, "none lost"),
+        ("raise say retry", 0, "1 attempt failed): 0 done twice"),
+        ("raise say uncounted", 1, "cannot count the jobs that its workers have"),
+        ("repeat uncounted", 0, ": 1 done twice"),
+    ]);
+}
+
+#[test]
 #[ignore = "needs Python and NATS"]
-fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
+fn long_check_a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
     let own = troubled("exit-with-server", "server = 'nats'\nreplicas = 3\ndurability = 'node-loss'");
     let dir = profile("", &[("own", own)]);
     let run = queuebench(
@@ -221,7 +235,7 @@ fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
 
 #[test]
 #[ignore = "needs Python and NATS"]
-fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
+fn long_check_a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
     let kill = "fault = [{ at = '300ms', kind = 'kill', duration = '100ms' }]";
     let dir = profile(kill, &[("own", troubled("raise say gone", "server = 'nats'"))]);
     assert_exit(&queuebench(dir.path(), &[&RUN[..], &["--via", "native"]].concat()), 4);

@@ -32,25 +32,35 @@ fn beside_a_neighbour(work: impl FnOnce() + Send) {
     });
 }
 
+/// Runs so many trials beside a neighbour, and checks that all are kept and that it was seen. Returns the page.
+fn run_disturbed(trials: usize) -> String {
+    let dir = with_profile(PROFILE);
+    beside_a_neighbour(|| {
+        assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &["--trials", &trials.to_string()]].concat()), 0);
+    });
+    let kept = record(dir.path())["subjects"][0]["trials"].take();
+    assert_eq!(kept.as_array().map(Vec::len), Some(trials));
+    let found = &kept[0]["phases"][0]["extra"]["disturbance"];
+    assert!(found["windows"][0]["foreign_share"].as_f64() > Some(0.0), "{found}");
+    page(dir.path())
+}
+
 #[test]
 #[ignore = "needs every core"]
-fn a_fixed_number_of_disturbed_trials_is_kept_and_named_in_a_caveat() {
-    beside_a_neighbour(|| {
-        let dir = with_profile(PROFILE);
-        assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &["--trials", "3"]].concat()), 0);
-        let record = record(dir.path());
-        let trials = record["subjects"][0]["trials"].as_array().expect("a list");
-        assert_eq!(trials.len(), 3);
-        let found = &trials[0]["phases"][0]["extra"]["disturbance"];
-        assert!(found["windows"][0]["foreign_share"].as_f64() > Some(0.0), "{found}");
-        assert!(page(dir.path()).contains("Too few trials ran undisturbed"), "{}", record["warnings"]);
-    });
+fn other_work_on_the_machine_is_in_the_record() {
+    run_disturbed(1);
+}
+
+#[test]
+#[ignore = "needs every core"]
+fn long_check_a_fixed_number_of_disturbed_trials_is_kept_and_named_in_a_caveat() {
+    assert!(run_disturbed(3).contains("Too few trials ran undisturbed"));
 }
 
 #[test]
 fn a_provisional_report_is_there_while_the_run_goes_on() {
     let dir = with_profile(PROFILE);
-    let run = start(dir.path(), &[&COMPARE[..], &["--trials", "200"]].concat());
+    let run = start(dir.path(), &[&COMPARE[..], &["--trials", "200", "--duration", "100ms"]].concat());
     block_until("the provisional report is written", || {
         let folders = std::fs::read_dir(dir.path().join("reports/runs")).into_iter().flatten().flatten();
         let mut pages = folders.filter_map(|it| std::fs::read_to_string(it.path().join("index.html")).ok());

@@ -8,6 +8,7 @@ use queuebench_testcontainers::{Server, StartOptions, Via};
 use queuebench_waiting::{DEADLINE, block_until};
 use serde_json::Value;
 
+use super::nats::Nats;
 use super::{
     PROGRAM, assert_exit, assert_fails, command, finish, page, queuebench, record, shards_of, signal, start,
     text, with_profile, words,
@@ -49,8 +50,8 @@ const OVER_NATS: [&str; 8] =
 #[ignore = "needs NATS and Redis"]
 fn a_server_that_is_there_warms_up_while_another_is_installed() {
     let dir = with_profile(&format!("warm_up = '1s'{}", super::QUICK));
-    // This run builds the server if the cache lacks it.
-    assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1"]].concat()), 0);
+    // This builds the server if the cache lacks it.
+    drop(Nats::start());
     let nats = native_way("nats");
     std::os::unix::fs::symlink(nats["what"].as_str().expect("a path"), dir.path().join("nats-server"))
         .expect("the link is made");
@@ -78,7 +79,7 @@ fn a_server_that_is_there_warms_up_while_another_is_installed() {
 }
 
 #[test]
-#[ignore = "needs NATS and Kafka"]
+#[ignore = "needs NATS"]
 fn a_server_killed_paused_and_restarted_under_load_loses_nothing() {
     let dir = with_profile(
         r#"
@@ -93,7 +94,7 @@ keys = { kind = "uniform", count = 50 }
 [[phase]]
 name = "steady"
 model = "open"
-rate = "1k/s"
+rate = "400/s"
 duration = "5s"
 [[fault]]
 at = "1s"
@@ -122,8 +123,8 @@ target = "kafka"
     }
     let redelivered = delivery.get("reordered_redelivered").and_then(Value::as_u64).unwrap_or(0);
     assert_eq!(delivery["reordered"], redelivered, "{delivery}");
-    assert_eq!(delivery["attempted"], 5_000, "the load went on");
-    assert!(delivery["acknowledged"].as_u64().expect("a count") > 4_000, "{delivery}");
+    assert_eq!(delivery["attempted"], 2_000, "the load went on");
+    assert!(delivery["acknowledged"].as_u64().expect("a count") > 1_600, "{delivery}");
     let faults = trial["faults"].as_array().expect("a list");
     let applied: Vec<_> = faults.iter().map(|f| (f["kind"].as_str(), f["target"].as_str())).collect();
     assert_eq!(applied, [(Some("kill"), Some("nats")), (Some("pause"), Some("nats"))]);
@@ -362,7 +363,7 @@ fn credentials_in_an_address_are_used_and_not_stored() {
 fn processes_that_a_server_forks_for_its_connections_count_as_its_cpu() {
     let dir = with_profile(
         "name = 'forks'\ntrials = 1\nwarm_up = '0s'\n[subjects.postgres]\n[workload]\npayload = '128B'\n\
-         [[phase]]\nname = 'fill'\nmodel = 'closed'\nin_flight = 500\nduration = '2s'\nconsumers = 'absent'",
+         [[phase]]\nname = 'fill'\nmodel = 'closed'\nin_flight = 500\nduration = '1s'\nconsumers = 'absent'",
     );
     assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--via", "native"]), 0);
     let used = &record(dir.path())["subjects"][0]["trials"][0]["resources"];

@@ -86,7 +86,7 @@ fn phases_with_one_rate_and_different_payloads_are_named() {
 #[test]
 fn a_load_that_only_publishes_has_the_response_time_of_each_size() {
     let dir = mixed("groups = 0");
-    let run = queuebench(dir.path(), &words(RUN));
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --duration 200ms")));
     assert_exit(&run, 0);
     assert!(text(&run.stdout).contains("Response time of each size in steady"), "{}", text(&run.stdout));
 }
@@ -95,7 +95,7 @@ fn a_load_that_only_publishes_has_the_response_time_of_each_size() {
 fn one_size_on_the_command_line_replaces_the_mix() {
     for flag in ["--payload 300B", "--set workload.payload.size=300B"] {
         let dir = mixed("");
-        assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} {flag}"))), 0);
+        assert_exit(&queuebench(dir.path(), &words(&format!("{RUN} --duration 100ms {flag}"))), 0);
         assert_eq!(record(dir.path())["profile"]["workload"]["payload"]["size"], "300B");
         assert!(counts(&dir).is_empty());
     }

@@ -131,7 +131,7 @@ fn two_hosts_replay_a_trace_that_only_the_runner_has_and_time_every_message() {
 
 #[test]
 #[ignore = "needs NATS and sshd"]
-fn a_capacity_search_runs_on_hosts() {
+fn long_check_a_capacity_search_runs_on_hosts() {
     let hosts = Hosts::start(&light_load("1s"));
     let nats = Nats::start();
     let search = "capacity --slo response_p50_us<10s --from 20/s --to 20/s --step 1s --trials 1";
@@ -168,7 +168,7 @@ fn load_and_topics_go_with_a_runner_that_is_interrupted_frozen_or_killed() {
 
 #[test]
 #[ignore = "needs NATS and sshd"]
-fn a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
+fn long_check_a_host_that_goes_silent_fails_the_trial_and_not_the_server() {
     let hosts = Hosts::start(&light_load("10m"));
     let nats = Nats::start();
     let run = hosts.under_load(&nats);

@@ -143,23 +143,24 @@ fn queues_and_stores_are_not_compared_with_each_other() {
 const BROKEN: &str = r#"
 name = "broken"
 trials = 1
+warm_up = "0s"
 [workload]
 payload = "64B"
 keys = { kind = "uniform", count = 20 }
 [[phase]]
 name = "mixed"
 model = "open"
-rate = "200/s"
+rate = "100/s"
 in_flight = 256
-duration = "12s"
+duration = "10s"
 operation = "mixed"
 [[fault]]
-at = "2s"
+at = "1s"
 kind = "cut"
 target = "leader"
 duration = "3s"
 [[fault]]
-at = "8s"
+at = "6s"
 kind = "kill"
 target = "follower"
 duration = "1s"
@@ -205,7 +206,7 @@ fn holds_while_members_fail(stores: &str, via: &str) {
 
 #[test]
 #[ignore = "needs etcd"]
-fn etcd_as_child_processes_stays_linearizable_while_members_fail() {
+fn long_check_etcd_as_child_processes_stays_linearizable_while_members_fail() {
     holds_while_members_fail("etcd", "native");
 }
 

@@ -225,7 +225,7 @@ fn a_table_shows_the_latency_that_is_judged_and_gives_way_to_the_answer() {
 
 #[test]
 fn a_terminal_that_cannot_move_its_cursor_gets_lines() {
-    let dir = with_profile(&OVERLOAD.replace("2500ms", "100ms"));
+    let dir = with_profile(&OVERLOAD.replace("2500ms", "100ms").replace("trials = 2", "trials = 1"));
     let screens = screens(dir.path(), "dumb");
     assert!(screens.last().unwrap().contains("memory, trial 1: rush"), "{screens:?}");
 }
@@ -233,8 +233,11 @@ fn a_terminal_that_cannot_move_its_cursor_gets_lines() {
 #[test]
 fn the_table_survives_enter_and_a_resize() {
     let dir = with_profile(ENDLESS);
-    let mut terminal =
-        Terminal::open(dir.path(), "xterm", r#"echo earlier; "$0" run quick.toml; echo "ended $?""#);
+    let mut terminal = Terminal::open(
+        dir.path(),
+        "xterm",
+        r#"echo earlier; "$0" run quick.toml --trials 1 --duration 1h; echo "ended $?""#,
+    );
     terminal.wait_for("trial 1: even");
     let assert_one_table = |terminal: &mut Terminal, after: &str| {
         terminal.wait_for_table();

@@ -84,7 +84,7 @@ fn a_step_is_refused_if_its_release_cannot_run_the_load_or_its_settings_are_not_
 
 #[test]
 #[ignore = "needs Redis from conda-forge"]
-fn a_rollback_meets_the_files_that_the_new_release_wrote() {
+fn long_check_a_rollback_meets_the_files_that_the_new_release_wrote() {
     let steps = "{ at = '500ms', kind = 'upgrade', version = '8.8' }, { at = '1s', kind = 'upgrade', version = '7.2.4' }";
     let dir = load(steps, 20, 2, "[subjects.'redis@7.2.4']");
     assert_exit(&queuebench(dir.path(), &words(RUN)), 1);
@@ -172,7 +172,7 @@ fn a_release_that_refuses_the_data_is_the_result_and_each_trial_begins_on_the_ol
 
 #[test]
 #[ignore = "needs Redis from conda-forge"]
-fn a_wrong_setting_of_a_step_is_quoted() {
+fn long_check_a_wrong_setting_of_a_step_is_quoted() {
     let step = "{ at = '500ms', kind = 'upgrade', version = '8.8', server_settings.appendfsnyc = 1 }";
     let dir = load(step, 20, 2, "[subjects.'redis@7.2.4']");
     let run = queuebench(dir.path(), &words(RUN));

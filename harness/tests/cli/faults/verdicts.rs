@@ -22,7 +22,7 @@ fn first_evidence(dir: &Path) -> serde_json::Value {
 
 #[test]
 #[ignore = "needs NATS and FUSE"]
-fn a_power_cut_is_judged_by_the_disk_while_consumers_run() {
+fn long_check_a_power_cut_is_judged_by_the_disk_while_consumers_run() {
     let subjects = "[subjects.nats]\nack_wait_ms = 2000\n\
                     [subjects.flush]\nbackend = 'nats'\ndurability = 'power-loss'\nack_wait_ms = 2000";
     let (record, output) = run("{ at = '2s', kind = 'power-cut', duration = '200ms' }", 4, subjects);
@@ -32,23 +32,31 @@ fn a_power_cut_is_judged_by_the_disk_while_consumers_run() {
     assert!(notes["evidence"]["file"].is_string() && notes["ended_servers"].is_null(), "{notes}");
 }
 
-#[test]
-#[ignore = "needs NATS"]
-fn a_pending_ack_wait_is_no_loss_in_one_shard_or_two() {
+fn assert_pending_ack_wait_is_no_loss(shards: u16) {
     let kill = "{ at = '200ms', kind = 'kill-consumer' }";
     let dir = profile("drain_deadline = '1s'", kill, 5, "[subjects.nats]\nack_wait_ms = 600000");
-    for shards in [1, 2] {
-        let run = queuebench(dir.path(), &words(&format!("{RUN} --shards {shards}")));
-        assert_fails(&run, 1, "the queue still had");
-        assert!(text(&run.stdout).contains("nats is not verified"));
-        let record = record(dir.path());
-        assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
-        assert!(record["subjects"][0]["summary"]["steady"]["recovery_us"].is_null());
-        assert!(record["verdicts"]["delivery"].is_null());
-        assert!(!page(dir.path()).contains("none lost"));
-        let held = first_evidence(dir.path());
-        assert!(held["fate"] != "lost" && held["key"].is_string() && held["sent_s"].is_array(), "{held}");
-    }
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --shards {shards}")));
+    assert_fails(&run, 1, "the queue still had");
+    assert!(text(&run.stdout).contains("nats is not verified"));
+    let record = record(dir.path());
+    assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
+    assert!(record["subjects"][0]["summary"]["steady"]["recovery_us"].is_null());
+    assert!(record["verdicts"]["delivery"].is_null());
+    assert!(!page(dir.path()).contains("none lost"));
+    let held = first_evidence(dir.path());
+    assert!(held["fate"] != "lost" && held["key"].is_string() && held["sent_s"].is_array(), "{held}");
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn a_pending_ack_wait_is_no_loss() {
+    assert_pending_ack_wait_is_no_loss(1);
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn long_check_a_pending_ack_wait_is_no_loss_in_two_shards() {
+    assert_pending_ack_wait_is_no_loss(2);
 }
 
 /// A program that runs `script` and then NATS, and its folder.
@@ -74,7 +82,7 @@ fn a_queue_that_is_gone_has_lost_its_messages() {
 /// The stock client is a `Driver`, like a user's own backend.
 #[test]
 #[ignore = "needs NATS"]
-fn a_driver_passes_on_that_its_queue_is_gone() {
+fn long_check_a_driver_passes_on_that_its_queue_is_gone() {
     assert_gone_queue_lost_all("client = 'stock'");
 }
 

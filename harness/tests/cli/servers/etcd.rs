@@ -159,7 +159,7 @@ fn a_run_logs_in_over_tls_renews_its_token_and_says_what_it_lacks() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_follower_or_a_proxy_is_measured_and_a_follower_is_named_as_one() {
+fn long_check_a_follower_or_a_proxy_is_measured_and_a_follower_is_named_as_one() {
     let dir = crate::with_profile("");
     let runtime = Runtime::new().unwrap();
     let cluster = runtime.block_on(start_cluster(Server::Etcd, 3, &native())).unwrap();
@@ -194,7 +194,7 @@ fn the_class_of_a_given_etcd_is_unknown_or_as_stated() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_load_fills_an_etcd_only_if_allowed_and_a_full_one_breaks_no_promise() {
+fn long_check_a_load_fills_an_etcd_only_if_allowed_and_a_full_one_breaks_no_promise() {
     // The write after the load is retried for three timeouts.
     let dir = crate::with_profile(
         "name = 'impatient'\nworkload.payload = '64B'\nsubjects.etcd.timeout_ms = 1000\n\

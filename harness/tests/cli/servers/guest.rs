@@ -16,13 +16,21 @@ const BACKLOG: &str = "duration = '2s'\nconsumers = 'absent'";
 #[ignore = "needs PostgreSQL"]
 fn a_guest_of_postgres_does_no_harm() {
     let host = Host::start("postgres", PowerLoss, "");
-    host.conforms("power-loss", "before-ack", "table = 'orders'", false);
+    host.keeps_the_owners_messages("table = 'orders'", false);
     // An empty table may be a queue whose consumers keep up.
     let _jobs = host.create("jobs", &json!({}));
     assert_fails(&host.run("table = 'jobs'", ""), 5, "would remove the messages that others add to it");
     assert_exit(&host.run("table = 'jobs'", "--allow-harm"), 0);
     assert_fails(&host.run("", "--topics 40"), 5, "within 75% of `max_connections`");
     assert_fails(&host.run("", "--replicas 3"), 5, "node-loss needs `synchronous_standby_names`");
+    assert_fails(&host.run("kind = 'pgmq'", ""), 5, "CREATE EXTENSION pgmq");
+    assert_fails(&host.run("groups = 2", ""), 2, "`workload.groups`");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn long_check_a_guest_of_postgres_follows_every_rule() {
+    Host::start("postgres", PowerLoss, "").conforms("power-loss", "before-ack", "table = 'orders'", false);
 }
 
 #[test]
@@ -85,7 +93,7 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
 
 #[test]
 #[ignore = "needs RabbitMQ"]
-fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
+fn long_check_a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     let port = free_port();
     let script = format!(
         "echo '[rabbitmq_management].' > \"$RABBITMQ_ENABLED_PLUGINS_FILE\"\n\
@@ -119,7 +127,7 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
 
 #[test]
 #[ignore = "needs RabbitMQ"]
-fn a_rabbitmq_with_an_alarm_gets_no_load() {
+fn long_check_a_rabbitmq_with_an_alarm_gets_no_load() {
     let script = r#"echo 'vm_memory_high_watermark.absolute = 1MB' >> "$RABBITMQ_CONFIG_FILE""#;
     let host = Host::start("rabbitmq", ProcessCrash, script);
     assert_fails(&host.run("", "--allow-harm"), 5, "an alarm blocks all publishers: low on memory");
@@ -138,8 +146,7 @@ fn a_nats_without_its_monitoring_port_runs_with_the_stated_class() {
 fn a_guest_of_redis_does_no_harm() {
     let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;
     let mut host = Host::start("redis", PowerLoss, script);
-    host.conforms("power-loss", "before-ack", "stream = 'orders'", true);
-    host.loads_a_service("--to carts --group shop", "bills");
+    host.keeps_the_owners_messages("stream = 'orders'", true);
     let groups = host.tell("XINFO GROUPS orders");
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
     assert_fails(&host.run("stream = 'orders'\ntrim = true", "--allow-harm"), 5, "would remove");
@@ -173,6 +180,14 @@ fn a_guest_of_redis_does_no_harm() {
     assert!(files_with(&host.dir.path().join("reports"), "hunter2").is_empty());
     host.tell("ACL SETUSER app -unlink");
     assert!(host.findings().contains("may not call UNLINK"));
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_a_guest_of_redis_follows_every_rule_and_loads_a_service() {
+    let host = Host::start("redis", PowerLoss, "");
+    host.conforms("power-loss", "before-ack", "stream = 'orders'", true);
+    host.loads_a_service("--to carts --group shop", "bills");
 }
 
 #[test]

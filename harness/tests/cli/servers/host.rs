@@ -155,7 +155,7 @@ impl Host {
         assert_eq!(facts.map(|key| &subject["settings"][key]), [flushing, "none"]);
     }
 
-    fn keeps_the_owners_messages(&self, orders: &str, may_share: bool) {
+    pub(super) fn keeps_the_owners_messages(&self, orders: &str, may_share: bool) {
         let queue = self.create("orders", &json!({}));
         self.runtime.block_on(async {
             queue.declare_group("shop").await.expect("a group");

@@ -81,7 +81,7 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream, is_cut: impl Fn(&[u8]) -> bool
 
 #[test]
 #[ignore = "needs RabbitMQ"]
-fn a_rejection_that_never_reached_rabbitmq_is_repeated() {
+fn long_check_a_rejection_that_never_reached_rabbitmq_is_repeated() {
     const BASIC_NACK: [u8; 8] = [0, 0, 0, 13, 0, 60, 0, 120];
     static WAS_CUT: AtomicBool = AtomicBool::new(false);
     let host = Host::start("rabbitmq", Durability::ProcessCrash, "");

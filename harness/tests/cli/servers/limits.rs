@@ -29,8 +29,13 @@ fn a_load_is_refused_or_stopped_before_it_fills_a_redis() {
     assert_fails(&stopped, 1, "it got no load, since earlier in this run");
     assert!(!host.tell("INFO errorstats").contains("OOM"));
     assert!(host.queues_of_runs().is_empty());
+}
 
-    // This one sends 10 MiB, of which the server holds a second's worth.
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_a_load_may_send_more_than_a_redis_holds_at_once() {
+    let host = Host::start("redis", ProcessCrash, "");
+    // It sends 10 MiB, of which the server holds a second's worth.
     host.tell("CONFIG SET maxmemory 12mb");
     assert_exit(&host.load("", "duration = '6400ms'", "--payload 16KiB"), 0);
 }
@@ -51,7 +56,7 @@ fn the_first_reply_of_a_full_server_ends_a_load_that_saw_no_limit() {
 
 #[test]
 #[ignore = "needs NATS"]
-fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
+fn long_check_a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
     let script = r#"sed 's/^jetstream {/max_connections: 30, & max_file_store: 8MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
     let host = Host::start("nats", ProcessCrash, script);
     let findings = host.findings();
@@ -86,7 +91,7 @@ fn a_nats_shows_its_storage_limit_to_a_plain_client_and_is_not_filled() {
 
 #[test]
 #[ignore = "needs NATS"]
-fn a_pipeline_stays_within_the_limits_of_a_given_broker() {
+fn long_check_a_pipeline_stays_within_the_limits_of_a_given_broker() {
     let script = r#"sed 's/^jetstream {/max_connections: 12, & max_file_store: 1MB,/' "$2" > "$2.small"; set -- -c "$2.small""#;
     let host = Host::start("nats", ProcessCrash, script);
     let compare = |load: &str| {

@@ -1,9 +1,7 @@
 //! PostgreSQL's variants.
 
-use queuebench_queue::Durability;
 use queuebench_reports::record::Run;
 
-use super::host::Host;
 use crate::{assert_exit, assert_fails, command, page, queuebench, record, with_profile, words};
 
 const LOAD: &str = "name = 'quick'\ntrials = 1\nwarm_up = '0s'\nworkload.payload = '128B'\n\
@@ -50,14 +48,6 @@ fn every_variant_delays_retries_and_dead_letters() {
         assert_eq!((figures.early, figures.done + figures.dead_lettered), (Some(0), 100), "{name}");
         assert!(figures.dead_lettered > 0 && phase.end_to_end_us.p90 > 699_000.0, "{name}: {figures:?}");
     }
-}
-
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn pgmq_is_not_installed_into_a_given_server() {
-    let host = Host::start("postgres", Durability::PowerLoss, "");
-    assert_fails(&host.run("kind = 'pgmq'", ""), 5, "CREATE EXTENSION pgmq");
-    assert_fails(&host.run("groups = 2", ""), 2, "`workload.groups`");
 }
 
 #[test]

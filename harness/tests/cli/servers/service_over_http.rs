@@ -65,7 +65,14 @@ fn a_request_that_is_dropped_after_its_202_has_no_result() {
         said.contains("orders gave no result for 2 of 20") && said.contains("until the response"),
         "{said}"
     );
+}
 
+#[test]
+#[ignore = "needs Redis and a calm machine"]
+fn long_check_a_group_that_gets_too_few_messages_is_not_blamed_on_a_calm_machine() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let _worker = host.serve(Duration::ZERO, usize::MAX);
+    let shop = host.open_shop("carts", Duration::ZERO, 10);
     // The group has no lag, but it has not got all messages either.
     let watched = host.load_service(&format!(
         "--url http://{}/orders --rate 20/s --duration 5s --timeout 3s --to carts --group shop --drain-deadline 4s",
@@ -152,7 +159,7 @@ fn a_result_from_before_its_request_is_none_and_an_early_dead_letter_is_ours() {
 
 #[test]
 #[ignore = "needs Redis"]
-fn a_curve_has_no_rate_at_which_results_are_missing() {
+fn long_check_a_curve_has_no_rate_at_which_results_are_missing() {
     let host = Host::start("redis", ProcessCrash, "");
     let address = host.server.address().to_owned();
     let worker = Arc::new(tokio::sync::Mutex::new(()));
@@ -198,39 +205,54 @@ impl Processing for Billing {
     }
 }
 
+/// Loads our pipeline at its gateway. Returns the run, and how old the messages were by the pipeline's own log.
+fn load_pipeline(host: &Host, work_ms: u64, drops_every: usize) -> (Output, Vec<f64>) {
+    let bills = host.create("bills", &json!({ "trim": false }));
+    std::fs::write(host.dir.path().join("reading.json"), r#"{"source":"meter-7","data":"{{now_ms}}"}"#)
+        .expect("the file is written");
+    let ages_ms = Arc::<Mutex<Vec<f64>>>::default();
+    let results = host.runtime.block_on(Producer::open(&bills, 64)).expect("a producer");
+    let work = Duration::from_millis(work_ms);
+    let billing = Billing { results, work, drops_every, ages_ms: Arc::clone(&ages_ms) };
+    let mut settings = Settings::default();
+    settings.processor.workers = 1;
+    let pipeline = host.runtime.block_on(embedded::start_processing(settings, billing)).expect("it starts");
+
+    let line = format!(
+        "load --url http://{}/api/v1/ingest --message reading.json --id-from body.messageId --at redis={} \
+             --results bills --match body --rate 20/s --duration 2s --timeout 3s --drain-deadline 30s --gate kept_up==1",
+        pipeline.gateway.address(),
+        host.address
+    );
+    let run = queuebench(host.dir.path(), &words(&line));
+    host.runtime.block_on(pipeline.shutdown(DEADLINE)).expect("it stops");
+    let ages_ms = ages_ms.lock().expect("no panic").clone();
+    (run, ages_ms)
+}
+
 #[test]
 #[ignore = "needs Redis"]
 fn our_pipeline_is_followed_from_its_gateway_to_its_results() {
+    let (run, _) = load_pipeline(&Host::start("redis", ProcessCrash, ""), 0, 10);
+    assert_exit(&run, 4);
+    let said = words(&text(&run.stdout)).join(" ");
+    assert!(said.contains("ingest gave no result for 4 of 40"), "{said}");
+}
+
+#[test]
+#[ignore = "needs Redis and a calm machine"]
+fn long_check_our_pipeline_has_the_latency_of_its_own_log_on_a_calm_machine() {
     let host = Host::start("redis", ProcessCrash, "");
-    let bills = host.create("bills", &json!({ "trim": false }));
-    std::fs::write(host.dir.path().join("reading.json"), r#"{"source":"meter-7","data":"{{now_ms}}"}"#)
-        .unwrap();
     for (work_ms, drops_every, exit_code, wanted) in [
         (0, usize::MAX, 0, "ingest keeps up"),
         (150, usize::MAX, 3, "ingest does not keep up"),
         (0, 10, 4, "ingest gave no result for 4 of 40"),
     ] {
-        let ages_ms = Arc::<Mutex<Vec<f64>>>::default();
-        let results = host.runtime.block_on(Producer::open(&bills, 64)).unwrap();
-        let work = Duration::from_millis(work_ms);
-        let billing = Billing { results, work, drops_every, ages_ms: Arc::clone(&ages_ms) };
-        let mut settings = Settings::default();
-        settings.processor.workers = 1;
-        let pipeline = host.runtime.block_on(embedded::start_processing(settings, billing)).unwrap();
-
-        let line = format!(
-            "load --url http://{}/api/v1/ingest --message reading.json --id-from body.messageId --at redis={} \
-             --results bills --match body --rate 20/s --duration 2s --timeout 3s --drain-deadline 30s --gate kept_up==1",
-            pipeline.gateway.address(),
-            host.address
-        );
-        let run = queuebench(host.dir.path(), &words(&line));
-        host.runtime.block_on(pipeline.shutdown(DEADLINE)).unwrap();
+        let (run, mut ages_ms) = load_pipeline(&host, work_ms, drops_every);
         assert_exit(&run, exit_code);
         let said = words(&text(&run.stdout)).join(" ");
         assert!(said.contains(wanted), "{said}");
 
-        let mut ages_ms = ages_ms.lock().unwrap();
         ages_ms.sort_by(f64::total_cmp);
         let ours_ms = host.only_trial()["phases"][0]["end_to_end_us"]["p50"].as_f64().unwrap() / 1e3;
         let logged_ms = ages_ms[ages_ms.len() / 2 - 1];

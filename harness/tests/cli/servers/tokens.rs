@@ -79,7 +79,7 @@ fn assert_undisturbed(host: &Host, run: &Output) {
 
 #[test]
 #[ignore = "needs Kafka"]
-fn a_load_outlasts_its_tokens() {
+fn long_check_a_load_outlasts_its_tokens() {
     let host = start();
     write_profile(&host, "kafka = {}");
     assert_undisturbed(&host, &run(&host, "run quick.toml", ("COMMAND", "sh token.sh")));
