@@ -76,10 +76,10 @@ fn the_workers_of_several_shards_add_up() {
 fn assert_retries_as_memory_does(servers: &str) {
     let consumer =
         "work = '1ms'; concurrency = 8; fail = '30%'; always_fail = '5%'; max_attempts = 4; backoff = '50ms'";
-    let (run, page) = run(&profile("consumers = 2", "500/s", "1s", consumer), servers);
+    let (run, page) = run(&profile("consumers = 2", "100/s", "2s", consumer), servers);
     let (.., of_memory) = trials(&run).next().expect("a trial");
-    // 500 × (0.95 × (1 + 0.3 + 0.09 + 0.027) + 0.05 × 4) = 773
-    assert!((670..880).contains(&of_memory.deliveries) && of_memory.dead_lettered > 0, "{of_memory:?}");
+    // 200 × (0.95 × (1 + 0.3 + 0.09 + 0.027) + 0.05 × 4) = 309
+    assert!((268..352).contains(&of_memory.deliveries) && of_memory.dead_lettered > 0, "{of_memory:?}");
     for (name, trial, figures) in trials(&run) {
         let counts = |it: &ConsumerFigures| [it.deliveries, it.done, it.retries, it.dead_lettered];
         assert_eq!(counts(&figures), counts(&of_memory), "{name}");

@@ -12,8 +12,8 @@ fn has_curve(command: &str) -> bool {
 fn a_run_has_a_curve_by_default_only_if_the_user_chose_no_load() {
     for command in [
         "compare queues",
-        "compare pipeline",
-        "compare queues --payload 1KiB --hold 1m",
+        "compare pipeline --backends nats",
+        "compare queues --backends nats --payload 1KiB --hold 1m",
         "compare kv --curve",
     ] {
         assert!(has_curve(command), "{command}");
@@ -28,9 +28,9 @@ fn a_run_has_a_curve_by_default_only_if_the_user_chose_no_load() {
         "--sweep consumers=1,2",
         "--at nats=127.0.0.1:1",
     ] {
-        assert!(!has_curve(&format!("compare queues {flags}")), "{flags}");
+        assert!(!has_curve(&format!("compare queues --backends nats {flags}")), "{flags}");
     }
-    assert!(!has_curve("compare kv") && has_curve("compare queues --rate 5k/s --curve"));
+    assert!(!has_curve("compare kv") && has_curve("compare queues --backends nats --rate 5k/s --curve"));
     let swept = words("compare queues --curve --sweep consumers=1,2");
     assert_fails(
         &queuebench(with_profile(QUICK).path(), &swept),

@@ -210,12 +210,15 @@ fn the_folder_repeats_a_sweep_after_its_payloads_and_traces_are_gone() {
 }
 
 #[test]
-fn the_folder_repeats_a_run_without_its_baseline() {
+fn a_run_is_paced_like_its_baseline_and_its_folder_repeats_it_without_that() {
     let dir = load_of_files("payload = '128B'", "");
-    assert_exit(&queuebench(dir.path(), &words("run quick.toml --out old")), 0);
-    let gated = "run quick.toml --baseline old/latest --gate";
+    assert_exit(&queuebench(dir.path(), &words("run quick.toml --set pacing_slack=333us")), 0);
+    let of_baseline = first_trial(&dir).1["pacing"].take();
+    assert_eq!(of_baseline["slack_us"], 333);
     let gate = "*.*.response_p95_us <= 100000x baseline";
-    queuebench(dir.path(), &[&words(gated)[..], &[gate]].concat());
+    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--baseline", LATEST, "--gate", gate]), 0);
+    assert_eq!(first_trial(&dir).1["pacing"], of_baseline);
+    assert_exit(&queuebench(dir.path(), &["report", "latest"]), 0);
     repeat_in(&keep_only_the_folder(dir).path().join("run"));
 }
 

@@ -25,14 +25,17 @@ fn a_point_has_the_load_of_its_flags() {
 }
 
 #[test]
-fn flags_set_the_topics_and_the_producers() {
+fn flags_set_the_topics_and_the_producers_and_are_in_the_command_that_repeats_the_run() {
     let dir = with_profile(QUICK);
-    let compare = |flags: &str| queuebench(dir.path(), &[&COMPARE[..], &words(flags)].concat());
+    let compare = |flags: &str| {
+        command(dir.path(), &[&COMPARE[..], &words(flags)].concat()).env_remove("CARGO").output().unwrap()
+    };
     assert_exit(&compare("--trials 1 --topics 2 --producers 3"), 0);
     let record = record(dir.path());
     let workload = &record["profile"]["workload"];
     assert_eq!([&workload["topics"], &workload["producers"]], [2, 3]);
     assert!(record["command"].to_string().contains("--topics 2 --producers 3"), "{}", record["command"]);
+    assert!(record["command"].to_string().contains(PROGRAM), "outside cargo, it names the program");
     assert_eq!(record["subjects"][0]["trials"][0]["phases"][0]["response_us"]["count"], 300);
     assert_fails(&compare("--topics 200 --producers 200"), 2, "times topics must be at most 10000");
     assert_fails(&compare("--producers 2 --sweep producers=1,2"), 2, "--producers sets the same key");
@@ -96,14 +99,6 @@ fn a_sweep_refuses_as_a_plain_run_does_reaches_a_phases_payload_and_joins_the_hi
     assert_eq!(summary["sweep"]["points"][1]["run"]["profile"]["phase"][0]["payload"]["size"], "200B");
     let history = text(&queuebench(dir.path(), &words("history --subject memory")).stdout);
     assert!(history.contains("payload = 100B") && history.contains("payload = 200B"), "{history}");
-}
-
-#[test]
-fn a_run_outside_cargo_is_repeated_by_the_same_program() {
-    let dir = with_profile(QUICK);
-    let run = command(dir.path(), &[&COMPARE[..], &["--trials", "1"]].concat()).env_remove("CARGO").output();
-    assert_exit(&run.unwrap(), 0);
-    assert!(record(dir.path())["command"].as_str().unwrap().contains(PROGRAM));
 }
 
 #[test]

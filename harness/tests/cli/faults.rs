@@ -44,13 +44,13 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
     let kinds = ["torn-power-cut", "power-cut"].into_iter().cycle();
     let faults = (0..cuts)
         .zip(kinds)
-        .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 2 + 8 * cut));
+        .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 4 + 8 * cut));
     // A closed phase always has requests in flight when the power fails, and never overloads a store on a busy machine.
     let dir = with_profile(&format!(
         "name = 'faults'\ntrials = 1\nwarm_up = '0s'\ndrain_deadline = '90s'\nfault = [{}]\nworkload.payload = '128B'\n\
          [[phase]]\nname = 'steady'\nmodel = 'closed'\nin_flight = 4\nduration = '{}s'\n[subjects.kv]",
         faults.collect::<String>(),
-        8 * cuts - 4
+        8 * cuts
     ));
     // A start reads and writes a whole segment. With the usual 64 MiB, that takes a busy machine longer than the 8 s.
     let small_segments = [("KV_SEGMENT_BYTES", "262144"), ("QUEUEBENCH_SERVER_ENV", "KV_SEGMENT_BYTES")];

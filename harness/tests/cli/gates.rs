@@ -58,17 +58,3 @@ fn a_gate_that_is_not_decided_gets_more_trials_and_fails_if_it_is_strict() {
     assert_fails(&report(&[&against[..], &["--strict"]].concat()), 3, "--strict fails it");
     assert_fails(&report(&["--strict"]), 2, "it has none");
 }
-
-#[test]
-fn a_run_is_paced_like_its_baseline() {
-    let dir = with_profile(QUICK);
-    let pacing = |flags: &str| {
-        let line = format!("compare --backends memory --profile quick.toml --trials 1 {flags}");
-        assert_exit(&queuebench(dir.path(), &words(&line)), 0);
-        record(dir.path())["subjects"][0]["trials"][0]["phases"][0]["extra"]["pacing"].clone()
-    };
-    let of_baseline = pacing("--set pacing_slack=333us");
-    assert_eq!(of_baseline["slack_us"], 333);
-    assert_eq!(pacing("--baseline reports/runs/latest"), of_baseline);
-    assert_exit(&queuebench(dir.path(), &["report", "latest"]), 0);
-}

@@ -209,6 +209,9 @@ fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
         (&record["compared"], &record["warnings"].to_string().contains("ended")),
         (&"pipeline".into(), &false)
     );
+    // One trial gets a short calibration, which says so.
+    assert!(record["calibration"]["cpu_us_per_message"].as_f64() > Some(0.0), "{}", record["calibration"]);
+    assert!(record["warnings"].to_string().contains("short-calibration"), "{}", record["warnings"]);
     let subject = &record["subjects"][0];
     assert_eq!((&subject["name"], &subject["provisioner"]), (&"pipeline-memory".into(), &"native".into()));
     let (trial, settings) = (&subject["trials"][0], &subject["settings"]);
@@ -223,20 +226,6 @@ fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
     assert_eq!(settings["server.ids.mismatched"], "0");
 
     assert_exit(&queuebench(dir.path(), &["compare", "pipeline", "--backends", "null"]), 2);
-}
-
-#[test]
-fn json_stands_alone_on_standard_output() {
-    let dir = with_profile(QUICK);
-    let run = queuebench(dir.path(), &[&COMPARE[..], &["--json", "--trials", "1"]].concat());
-    assert_exit(&run, 0);
-    let summary: serde_json::Value = serde_json::from_slice(&run.stdout).expect("nothing but JSON");
-    assert!(summary.to_string().contains("memory"));
-
-    // One trial gets a short calibration, which says so.
-    let record = record(dir.path());
-    assert!(record["calibration"]["cpu_us_per_message"].as_f64() > Some(0.0), "{}", record["calibration"]);
-    assert!(record["warnings"].to_string().contains("short-calibration"), "{}", record["warnings"]);
 }
 
 #[test]
@@ -359,7 +348,7 @@ fn files_with(folder: &Path, word: &str) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn no_password_of_a_profile_gets_into_the_folder_of_a_run() {
+fn json_stands_alone_on_standard_output_and_no_password_gets_into_it_or_the_folder() {
     let dir = with_profile(&format!(
         "{QUICK}
 [subjects.memory]
@@ -371,7 +360,10 @@ servers = [\"nats://me:hunter2@127.0.0.1:4222\"]
 auth = {{ token = \"hunter2\" }}
 "
     ));
-    assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &["--trials", "1"]].concat()), 0);
+    let run = queuebench(dir.path(), &[&COMPARE[..], &["--json", "--trials", "1"]].concat());
+    assert_exit(&run, 0);
+    let summary: serde_json::Value = serde_json::from_slice(&run.stdout).expect("nothing but JSON");
+    assert!(summary.to_string().contains("memory") && !summary.to_string().contains("hunter2"));
     let folder = dir.path().join("reports/runs/latest").canonicalize().expect("a folder");
     assert!(!files_with(&folder, "ssl.key.password").is_empty(), "the settings are there");
     assert_eq!(files_with(&folder, "hunter2"), Vec::<std::path::PathBuf>::new());

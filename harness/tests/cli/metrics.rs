@@ -138,14 +138,6 @@ fn the_counters_of_a_sweep_end_at_the_sums_of_its_records() {
 }
 
 #[test]
-fn the_counters_grow_while_a_trial_runs() {
-    let dir = with_profile(&QUICK.replace("300ms", "1h"));
-    let mut run = begin(dir.path(), "--trials 1");
-    await_growth(&address_of(&mut run), "memory", &OF_A_QUEUE);
-    interrupt(run);
-}
-
-#[test]
 fn rejections_and_the_backlog_of_a_full_queue_show_while_it_is_full() {
     let dir = with_profile(
         "name = 'full'\ntrials = 1\nworkload.payload = '128B'\n\

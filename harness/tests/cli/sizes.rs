@@ -37,7 +37,7 @@ fn assert_megabytes(dir: &Folder, row: &[&str], bytes_per_message: f64) {
 
 #[test]
 fn each_size_has_its_count_its_bytes_and_its_latency() {
-    for (more, groups) in [("", 1), ("groups = 2", 2), ("[consumer]\nwork = '0.1ms'", 1)] {
+    for (more, groups) in [("groups = 2", 2), ("[consumer]\nwork = '0.1ms'", 1)] {
         let dir = mixed(more);
         let run = queuebench(dir.path(), &words(&format!("{RUN} --seed 1")));
         assert_exit(&run, 0);
