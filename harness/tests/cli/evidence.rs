@@ -100,7 +100,7 @@ fn a_limit_of_the_server_is_not_a_full_disk() {
 fn assert_eviction_is_counted(consumers: &str, client: &str) {
     let settings = "server_settings = { maxmemory = '4mb', maxmemory-policy = 'allkeys-lru' }";
     let subject = format!("[subjects.redis]\nclient = '{client}'\n{settings}");
-    let dir = load("", 400, 2, &format!("consumers = '{consumers}'\n{subject}"));
+    let dir = load("", 200, 4, &format!("consumers = '{consumers}'\n{subject}"));
     let output = words(&text(&queuebench(dir.path(), &words(RUN)).stdout)).join(" ");
     let (trial, _) = first_trial(&dir);
     // 4 MB hold fewer than 512 of the 800 messages.

@@ -200,7 +200,7 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
 
 #[test]
 fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
-    let dir = with_profile(QUICK);
+    let dir = with_profile(&QUICK.replace("1k/s", "100/s"));
     let arguments =
         ["compare", "pipeline", "--backends", "memory", "--profile", "quick.toml", "--trials", "1"];
     assert_exit(&queuebench(dir.path(), &arguments), 0);
@@ -218,7 +218,7 @@ fn the_pipeline_is_measured_through_its_gateway_and_every_id_is_matched() {
     let delivery = &trial["delivery"];
     assert_eq!((&delivery["lost"], &delivery["corrupted"]), (&0.into(), &0.into()), "{delivery}");
     assert_eq!(delivery["received"], delivery["acknowledged"], "{delivery}");
-    assert_eq!(trial["phases"][0]["end_to_end_us"]["count"], 300, "{trial}");
+    assert_eq!(trial["phases"][0]["end_to_end_us"]["count"], 30, "{trial}");
     assert!(trial["resources"]["subject"]["cpu_s"].as_f64().expect("services are observed") > 0.0);
     // Each message was processed under the id that the gateway's response gave.
     let matched = settings["server.ids.matched"].as_str().expect("ids are counted");

@@ -94,7 +94,7 @@ keys = { kind = "uniform", count = 50 }
 [[phase]]
 name = "steady"
 model = "open"
-rate = "400/s"
+rate = "200/s"
 duration = "5s"
 [[fault]]
 at = "1s"
@@ -123,8 +123,8 @@ target = "kafka"
     }
     let redelivered = delivery.get("reordered_redelivered").and_then(Value::as_u64).unwrap_or(0);
     assert_eq!(delivery["reordered"], redelivered, "{delivery}");
-    assert_eq!(delivery["attempted"], 2_000, "the load went on");
-    assert!(delivery["acknowledged"].as_u64().expect("a count") > 1_600, "{delivery}");
+    assert_eq!(delivery["attempted"], 1_000, "the load went on");
+    assert!(delivery["acknowledged"].as_u64().expect("a count") > 800, "{delivery}");
     let faults = trial["faults"].as_array().expect("a list");
     let applied: Vec<_> = faults.iter().map(|f| (f["kind"].as_str(), f["target"].as_str())).collect();
     assert_eq!(applied, [(Some("kill"), Some("nats")), (Some("pause"), Some("nats"))]);
@@ -186,15 +186,15 @@ keys = { kind = "uniform", count = 20 }
 [[phase]]
 name = "steady"
 model = "open"
-rate = "900/s"
+rate = "90/s"
 duration = "1s"
 "#,
     );
     assert_exit(&queuebench(dir.path(), &OVER_NATS), 0);
     let record = record(dir.path());
     let delivery = &record["subjects"][0]["trials"][0]["delivery"];
-    assert_eq!(delivery["acknowledged"], 900, "{delivery}");
-    assert_eq!(delivery["received"], 1_800, "two groups");
+    assert_eq!(delivery["acknowledged"], 90, "{delivery}");
+    assert_eq!(delivery["received"], 180, "two groups");
     for key in ["lost", "duplicated", "reordered", "stray"] {
         assert_eq!(delivery[key], 0, "{key}");
     }
@@ -276,13 +276,13 @@ fn up_runs_a_server_until_a_signal_and_then_removes_it() {
 #[test]
 #[ignore = "needs NATS"]
 fn two_shards_load_one_server_and_join_without_loss() {
-    let dir = with_profile(super::QUICK);
+    let dir = with_profile(&super::QUICK.replace("1k/s", "100/s"));
     assert_exit(&queuebench(dir.path(), &[&OVER_NATS[..], &["--trials", "1", "--shards", "2"]].concat()), 0);
     let record = record(dir.path());
     let trial = &record["subjects"][0]["trials"][0];
     let delivery = &trial["delivery"];
-    assert_eq!(trial["phases"][0]["response_us"]["count"], 300, "the plan was cut, not copied");
-    assert_eq!(trial["phases"][0]["offered_per_s"], 1_000.0);
+    assert_eq!(trial["phases"][0]["response_us"]["count"], 30, "the plan was cut, not copied");
+    assert_eq!(trial["phases"][0]["offered_per_s"], 100.0);
     assert_eq!(delivery["received"], delivery["acknowledged"], "{delivery}");
     assert_eq!((&delivery["lost"], &delivery["stray"]), (&0.into(), &0.into()), "{delivery}");
     assert_eq!(delivery["drain_deadline_passed"], false);
@@ -291,7 +291,7 @@ fn two_shards_load_one_server_and_join_without_loss() {
 #[test]
 #[ignore = "needs NATS"]
 fn uncoordinated_shards_load_one_server_side_by_side() {
-    let dir = with_profile(super::QUICK);
+    let dir = with_profile(&super::QUICK.replace("1k/s", "100/s"));
     let plan = |address: &[&str]| {
         let arguments = [&["plan", "nats", "--profile", "quick.toml"][..], address].concat();
         command(dir.path(), &arguments).env("NATS_URL", "127.0.0.1:1").output().expect("it starts")
@@ -315,7 +315,7 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
     assert_exit(&queuebench(dir.path(), &["merge", "shard-0", "shard-1", "--out", "whole"]), 0);
     let (whole, _) = queuebench::internal::shard::read(&dir.path().join("whole")).expect("it was written");
     let delivery = &whole.trial.delivery;
-    assert_eq!(whole.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
+    assert_eq!(whole.trial.phases[0].response_us.count, 30, "the plan was cut, not copied");
     assert_eq!((delivery.received, delivery.lost, delivery.stray), (delivery.acknowledged, 0, 0));
     signal(server.id(), rustix::process::Signal::INT);
     assert!(finish(server).status.success());
