@@ -61,7 +61,7 @@ scenarios SEED COUNT *ARGS:
 # The long kill test of key-value nodes: 200 kills.
 [group('longer checks')]
 test-faults *ARGS:
-    QUEUEBENCH_KV_KILLS=200 cargo test --workspace --test raft kv_cluster:: "$@" -- --include-ignored --skip ::timed_ --nocapture
+    QUEUEBENCH_KV_KILLS=200 cargo test --workspace --test raft nodes_are_killed_under_load "$@" -- --ignored --nocapture
 
 # Every named fault on three replicas of each broker, Kafka with acks = 1, then 50 power cuts of our store; about an hour.
 [group('longer checks')]
@@ -84,7 +84,7 @@ test-failover *ARGS:
 # Memory of three nodes with KEYS keys of 256 B, and their recovery after a stop and a kill, against the targets.
 [group('longer checks')]
 test-restart KEYS="1000000" *ARGS:
-    QUEUEBENCH_KV_KEYS={{quote(KEYS)}} cargo test --release -p queuebench-system --test raft members_serve "${@:2}" -- --nocapture
+    QUEUEBENCH_KV_KEYS={{quote(KEYS)}} cargo test --release -p queuebench-system --test raft a_million_keys "${@:2}" -- --ignored --nocapture
 
 # 10,000 simulated membership storms, five minutes of kills and pauses of real nodes, and 24 timed failovers.
 [group('longer checks')]
