@@ -167,7 +167,7 @@ async fn run_segment<W: Worker>(
     for order in segment.phases() {
         match &plan.phases[usize::from(order.index)].schedule {
             Some(schedule) => result = open_phase(shared, schedule, order, &lanes, &mut tasks).await,
-            None => closed_phase(shared, order, spec, &mut tasks),
+            None => closed_phase(shared, order, spec, &mut tasks).await,
         }
         if result.is_err() {
             break;
@@ -249,13 +249,14 @@ impl<W: Worker> Shared<W> {
     }
 }
 
-/// Runs a closed phase: one task per lane, each as fast as it can.
-fn closed_phase<W: Worker>(
+/// Begins a closed phase at its start: one task per lane, each as fast as it can.
+async fn closed_phase<W: Worker>(
     shared: &Rc<Shared<W>>,
     order: &PhaseOrder,
     spec: &WorkerSpec,
     tasks: &mut JoinSet<()>,
 ) {
+    order.until_start().await;
     let next = Rc::new(Cell::new(u64::from(spec.index)));
     let step = u64::from(spec.workers);
     for lane in 0..order.in_flight.min(spec.lanes) {

@@ -151,7 +151,7 @@ impl PhaseOrder {
     }
 
     /// Waits until the phase begins, or for a halt. Its order comes a little ahead.
-    pub(super) async fn until_start(&self) {
+    pub(crate) async fn until_start(&self) {
         self.sleep_until_or_halt(self.start, HALT_CHECK).await;
     }
 
