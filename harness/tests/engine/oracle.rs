@@ -1,4 +1,5 @@
-//! Holds the real engine against the arithmetic of a queue with workers, phase by phase.
+//! Holds the real engine against the arithmetic of a queue with workers, phase by phase. That takes a calm
+//! machine. The core's `trial::simulation` holds the recorder and the judge against such arithmetic in simulated time.
 //!
 //! `QUEUEBENCH_ORACLE_SEEDS=0..20` draws other loads, and `--nocapture` shows each figure beside its arithmetic.
 
@@ -152,10 +153,10 @@ async fn check_drawn(usual_seeds: std::ops::Range<u64>, subject: Subject) {
     }
 }
 
-/// It takes 20 s, because the backlog must be seconds long to stand out from [`NOISE_S`].
+/// The backlog must be seconds long to stand out from [`NOISE_S`].
 #[tokio::test]
-#[ignore = "needs more than ten seconds"]
-async fn the_backlog_of_a_rush_reaches_the_next_phase_of_a_queue_and_of_an_operation() {
+#[ignore = "takes 20 s"]
+async fn long_check_the_backlog_of_a_rush_reaches_the_next_phase_of_a_queue_and_of_an_operation() {
     let of_queue = check("lunch", &lunch(), Subject::Queue).await;
     let of_operation = check("lunch", &lunch(), Subject::Operation).await;
     assert_same_end(&of_queue, &of_operation);
@@ -200,7 +201,7 @@ async fn long_check_steps_give_the_same_answer_as_phases() {
 /// Consumers that work need a single shard. So here a pause of the server makes the backlog.
 #[test]
 #[ignore = "needs NATS"]
-fn a_pause_across_two_phases_gives_the_same_answer_with_one_shard_or_two() {
+fn long_check_a_pause_across_two_phases_gives_the_same_answer_with_one_shard_or_two() {
     let service = Service { workers: 1_000, work_s: vec![0.0], stall_s: 1.5..4.0 };
     let load = Load { phases: vec![Phase::constant(200.0, 2.0), Phase::constant(200.0, 4.0)], service };
     let [one, two] = [1, 2].map(|shards| {

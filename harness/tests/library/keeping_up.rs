@@ -1,20 +1,21 @@
-//! Who keeps up, with the real engine. The services book their work by the clock, so a busy machine does not lower their
-//! capacity. The rule itself is tested in simulated time, in the core's `trial::simulation`.
+//! Curves and timeouts, with the real engine. Who keeps up is tested in simulated time: the rule in the core's
+//! `trial::simulation`, and the curve in `run::model`.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use queuebench::{LoadTest, Report};
 use serde_json::Value;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
-use super::{beside, words};
+use super::{PAYLOAD, beside, short, words};
 
 fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
 /// A service that works on `slots` calls at once. `work` gets the number of a call, and gives its time and its error.
+/// It books its work by the clock, so a busy machine does not lower its capacity.
 fn pool(slots: usize, name: &str, work: fn(u64) -> (Duration, Option<&'static str>)) -> LoadTest {
     let free = Mutex::new(vec![Instant::now(); slots]);
     let call = move |number| {
@@ -37,30 +38,23 @@ fn conclusion(report: &Report) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "needs the other load tests to wait for it"]
-async fn an_overload_of_five_percent_fails_the_gate() {
-    let test = pool(4, "overload", |_| (ms(20), None));
-    let report = test.rate("210/s").duration("5s").gate("*.steady.kept_up == 1").run().await.unwrap();
-    let steady = &conclusion(&report)["subjects"][0]["phases"]["steady"];
-    assert!(!report.passed() && steady["kept_up"] == "no", "{report}\n{steady}");
-    assert!(steady["largest_backlog"].as_u64() >= Some(50) && steady["catch_up_s"].is_null(), "{steady}");
-}
-
-#[tokio::test]
 async fn a_call_that_times_out_counts_in_the_latency_and_once_among_the_errors() {
-    let hangs = |number| async move {
-        sleep(ms(if number % 25 == 0 { 60_000 } else { 1 })).await;
+    let hangs = async |number: u64| {
+        if number.is_multiple_of(25) {
+            std::future::pending::<()>().await;
+        }
         Ok::<_, String>(())
     };
-    let test = beside("hangs").operation("service", hangs).trials(1);
-    let test = test.handler_timeout(ms(1_500)).rate("100/s").duration("1s");
-    let test = test.gate("*.steady.error_share == 4%").gate("*.steady.response_max_us >= 1.5s");
+    let (_, folder) = short("hangs", PAYLOAD);
+    let test = beside("hangs").profile(folder.path().join("short.toml")).operation("service", hangs);
+    let test = test.handler_timeout(ms(1_000));
+    let test = test.gate("*.steady.error_share == 4%").gate("*.steady.response_max_us >= 1s");
     test.run().await.unwrap().assert_passed();
 }
 
 #[tokio::test]
-#[ignore = "needs half a minute"]
-async fn the_curve_of_fast_and_slow_calls_ends_at_its_capacity_and_tells_its_errors() {
+#[ignore = "needs half a minute of a calm machine"]
+async fn long_check_the_curve_of_fast_and_slow_calls_ends_at_its_capacity_and_tells_its_errors() {
     // These slots carry 615 calls a second. The rounds make fewer than 400 calls, so only the curve has errors.
     let test = pool(64, "curve", |number| {
         let error = (number > 400 && number % 201 == 0).then_some("wrong balance");
@@ -75,8 +69,8 @@ async fn the_curve_of_fast_and_slow_calls_ends_at_its_capacity_and_tells_its_err
 }
 
 #[tokio::test]
-#[ignore = "needs a quarter of a minute"]
-async fn a_curve_ends_at_a_service_that_has_died() {
+#[ignore = "needs a quarter of a minute of a calm machine"]
+async fn long_check_a_curve_ends_at_a_service_that_has_died() {
     let test = pool(1_000, "dead", |number| (ms(1), (number > 2_000).then_some("connection refused")));
     let report = test.rate("200/s").duration("1s").curve().run().await.unwrap();
     let text = words(&report);

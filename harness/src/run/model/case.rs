@@ -128,6 +128,8 @@ pub(super) enum Harm {
     Rejections,
     /// The outage is a kill, which cuts off the answers to some requests.
     CutOff,
+    /// It rejects every message. Only chosen cases have it.
+    Death,
     /// The trial gives no result.
     Crash,
     /// Some messages are missing, and the queue cannot be read to its end.

@@ -225,3 +225,13 @@ fn only_a_broken_promise_on_the_curve_fails_the_run() {
         assert!(played.exit_code() == exit_code && top.contains(wanted), "{}: {top}", played.exit_code());
     }
 }
+
+#[test]
+fn a_curve_ends_at_a_subject_that_has_died() {
+    let mishap = Mishap { harm: Harm::Death, stage: Stage::Curve, spared: 1, subject: 0, point: None };
+    let played = Played::from_case(&Case { mishaps: vec![mishap], ..case(&[SOUND]) }, false);
+    let curve = curve(&played, 0);
+    assert!(curve["ended_early"].as_str().is_some_and(|why| why.contains("every request failed")), "{curve}");
+    let when_dead = played.tried.iter().filter(|trial| trial.had(Harm::Death)).count();
+    assert!(when_dead <= 2, "no climb goes on at a dead subject, but it got {when_dead} trials");
+}

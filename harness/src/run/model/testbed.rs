@@ -190,6 +190,8 @@ impl AnyTestbed for SimulatedTestbed<'_> {
 }
 
 fn simulate(truth: &Truth, profile: &Profile, harms: &[Harm]) -> Trial {
+    let dead = Truth { capacity_per_s: 0.0, refuses: true, ..*truth };
+    let truth = if harms.contains(&Harm::Death) { &dead } else { truth };
     let mut trial = crate::run::trial::sampler::tests::trial(0);
     trial.series.window_s = 1.0;
     for phase in profile.phases.iter().filter(|phase| phase.measured) {
@@ -245,7 +247,7 @@ fn carry(truth: &Truth, profile: &Profile, phase: &Phase, seconds: u64, windows:
             errors: sent - acknowledged,
             response_p95_us: Some(truth.round_trip_ms * 1e3),
             end_to_end_p95_us: Some(
-                truth.round_trip_ms * 1e3 + (work_s + backlog as f64 / most as f64) * 1e6,
+                truth.round_trip_ms * 1e3 + (work_s + backlog as f64 / most.max(1) as f64) * 1e6,
             ),
             backlog: Some(backlog),
             ..Window::default()
@@ -406,7 +408,7 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
             }
         }
         Harm::FullMachine => trial.cut_short = Some("the machine's disk was nearly full".to_owned()),
-        Harm::Crash | Harm::CtrlC => {}
+        Harm::Death | Harm::Crash | Harm::CtrlC => {}
     }
 }
 

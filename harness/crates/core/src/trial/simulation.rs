@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 mod case;
 mod check;
 mod exceptions;
+mod on_paper;
 mod outages;
 mod queue;
 mod record;
@@ -33,7 +34,8 @@ mod truth;
 use case::Case;
 use check::{Checked, Mistake};
 
-const SEEDS: Range<u64> = 0..200;
+const SEEDS: Range<u64> = 0..60;
+const MORE_SEEDS: Range<u64> = 0..200;
 /// No rule was fitted to these.
 const FURTHER_SEEDS: Range<u64> = 1_000_000..1_002_000;
 /// So many seeds are shown for each kind of mistake.
@@ -133,5 +135,6 @@ fn verdicts_gates_and_figures_agree_with_the_truth() {
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_seeds() {
+    Tally::from_seeds(MORE_SEEDS).assert_few_mistakes();
     Tally::from_seeds(FURTHER_SEEDS).assert_few_mistakes();
 }

@@ -1,4 +1,4 @@
-use queuebench_model::{ConsumerFigures, DeliveryLimit, KeptUp, Outcome, keeping_up};
+use queuebench_model::{ConsumerFigures, DeliveryLimit, Outcome, keeping_up};
 use queuebench_queue::memory::{Memory, MemoryConfig};
 use queuebench_queue::{Limit, Queue};
 use tokio_util::sync::CancellationToken;
@@ -30,8 +30,27 @@ fn memory() -> Memory<Message> {
     Memory::open(MemoryConfig::default()).unwrap()
 }
 
+/// How many jobs have left the backlog, and the shortest time that one of them was in it.
+fn taken(trial: &Trial) -> (u64, f64) {
+    let slices = &trial.phases[0].timeline.as_ref().unwrap().taken.as_ref().unwrap().slices;
+    let shortest_us = slices.iter().filter(|waits| waits.count > 0).map(|waits| waits.min_us);
+    (slices.iter().map(|waits| waits.count).sum(), shortest_us.fold(f64::INFINITY, f64::min))
+}
+
 #[test]
-fn ten_thousand_workers_wait_on_two_threads() {
+fn a_thousand_workers_wait_on_two_threads_and_their_jobs_are_no_backlog() {
+    // With ten workers the drain deadline would pass.
+    let (trial, figures) = run_over(memory, &spec_of(OPEN, "work = '1s', concurrency = 500, prefetch = 500"));
+    assert_eq!((trial.outcome(), figures.done_by_consumer.len()), (Outcome::Kept, 2));
+    let (count, shortest_wait_us) = taken(&trial);
+    assert_eq!([figures.done, count], [trial.delivery.acknowledged; 2]);
+    let shortest_us = trial.phases[0].end_to_end_us.min;
+    assert!(shortest_wait_us + 0.9e6 < shortest_us, "a job leaves the backlog before its work");
+}
+
+#[test]
+#[ignore = "needs a calm machine"]
+fn long_check_ten_thousand_workers_wait_on_two_threads() {
     // With a hundred workers the drain deadline would pass.
     let spec = spec_of(
         "model = 'open', rate = '10k/s', duration = '1s'",
@@ -44,9 +63,9 @@ fn ten_thousand_workers_wait_on_two_threads() {
     let found = keeping_up(&trial, &trial.phases[0], None).unwrap();
     assert_eq!(found.delivered_per_s, figures.done as f64, "long work lowers no rate: {found:?}");
     assert!(!found.fell_behind(), "messages in work are no backlog: {found:?}");
-    let taken = trial.phases[0].timeline.as_ref().unwrap().taken.as_ref().unwrap();
-    assert_eq!(taken.slices.iter().map(|waits| waits.count).sum::<u64>(), figures.done);
-    assert!(taken.slices[0].min_us < 3.99e6, "a job leaves the backlog before its work: {taken:?}");
+    let (count, shortest_wait_us) = taken(&trial);
+    assert_eq!(count, figures.done);
+    assert!(shortest_wait_us < 3.99e6, "a job leaves the backlog before its work");
 }
 
 #[test]
@@ -125,13 +144,13 @@ fn a_message_before_its_delay_is_early() {
 #[test]
 fn jobs_in_their_backoff_are_no_backlog() {
     let spec = spec_of(
-        "model = 'open', rate = '100/s', duration = '2s'",
-        "always_fail = '100%', max_attempts = 2, backoff = '3s'",
+        "model = 'open', rate = '100/s', duration = '200ms'",
+        "always_fail = '100%', max_attempts = 2, backoff = '500ms'",
     );
     let (trial, figures) = run_over(memory, &spec);
-    // Nothing is finished within the phase.
-    assert_eq!(keeping_up(&trial, &trial.phases[0], None).unwrap().kept_up, KeptUp::Yes, "{figures:?}");
-    assert!(figures.slowest_dead_letter_us > 2.9e6);
+    let (count, shortest_wait_us) = taken(&trial);
+    assert_eq!(count, 20, "each job leaves the backlog once");
+    assert!(shortest_wait_us + 450e3 < figures.slowest_dead_letter_us, "and does so before its backoff");
 }
 
 #[test]
