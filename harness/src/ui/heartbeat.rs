@@ -80,6 +80,8 @@ impl Status {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::DEADLINE;
+
     use super::*;
 
     #[test]
@@ -92,17 +94,16 @@ mod tests {
 
     #[test]
     fn it_beats_without_any_event_and_its_thread_ends_with_it() {
-        let against_a_hang = Duration::from_secs(60);
         let (sender, lines) = mpsc::channel();
         let heartbeat = Heartbeat::every(Duration::from_millis(1), "nats", move |line| {
             sender.send(line.to_owned()).unwrap();
         });
         for _ in 0..3 {
-            assert!(lines.recv_timeout(against_a_hang).unwrap().starts_with("nats: "));
+            assert!(lines.recv_timeout(DEADLINE).unwrap().starts_with("nats: "));
         }
         heartbeat.stop();
         lines.try_iter().for_each(drop);
         drop(heartbeat);
-        assert_eq!(lines.recv_timeout(against_a_hang), Err(RecvTimeoutError::Disconnected));
+        assert_eq!(lines.recv_timeout(DEADLINE), Err(RecvTimeoutError::Disconnected));
     }
 }

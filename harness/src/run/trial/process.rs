@@ -223,15 +223,19 @@ fn write_private(path: &Path, content: &[u8]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::DEADLINE;
+
     use super::*;
 
     #[tokio::test]
     async fn a_stop_waits_until_the_process_catches_signals() {
-        let slow_start =
-            "sleep 0.2; trap 'exit 0' TERM; echo; for _ in $(seq 200); do sleep 0.05; done; exit 1";
+        let naps = DEADLINE.as_millis() / 50;
+        let slow_start = format!(
+            "sleep 0.2; trap 'exit 0' TERM; echo; for _ in $(seq {naps}); do sleep 0.05; done; exit 1"
+        );
         let (events, _receiver) = mpsc::channel(1);
         let mut process =
-            ShardProcess::spawn(Command::new("sh").args(["-c", slow_start]), 0, PathBuf::new(), events)
+            ShardProcess::spawn(Command::new("sh").args(["-c", &slow_start]), 0, PathBuf::new(), events)
                 .unwrap();
         process.terminate();
         process.wait().await.unwrap();

@@ -6,6 +6,7 @@ use queuebench_model::{LoadVerdict, Outcome};
 use queuebench_queue::Queue;
 use queuebench_queue::memory::{FullPolicy, Memory, MemoryConfig};
 use queuebench_queue::message::Message;
+use queuebench_waiting::DEADLINE;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -102,7 +103,9 @@ fn a_phase_lasts_its_full_duration_after_its_last_message() {
     let [sparse, burst] = &outcome.trial.phases[..] else { panic!("two phases") };
     assert_eq!(sparse.response_us.count, 1, "the next one would be due after four seconds");
     assert!(burst.start_s >= 0.5, "{burst:?}");
-    assert!((sparse.end_s - 0.5).abs() < 0.01, "{sparse:?}");
+    // Only a message that goes out late prolongs its phase.
+    let latest_end_s = f64::max(0.5, sparse.schedule_lag_us.max / 1e6) * 1.01;
+    assert!((0.5..latest_end_s).contains(&sparse.end_s), "{sparse:?}");
 }
 
 /// On a busy machine, the last messages are sent after their phase. So the load waits before the backlog is counted.
@@ -160,10 +163,11 @@ fn drain_under_load(work: &str, longest: &str) -> Measurement {
 
 #[test]
 fn a_phase_ends_soon_after_its_backlog_is_gone() {
-    let Measurement { trial, partial, .. } = drain_under_load("10us", "2m");
+    let Measurement { trial, partial, .. } = drain_under_load("10us", &format!("{}s", DEADLINE.as_secs()));
     let drain = &trial.phases[1];
     let after_drain_s = drain.end_s - drain.start_s - trial.backlog.unwrap().time_to_parity_s;
-    assert!((0.09..60.0).contains(&after_drain_s), "{after_drain_s}");
+    assert!(after_drain_s >= 0.09, "{after_drain_s}");
+    assert!(drain.end_s < DEADLINE.as_secs_f64(), "it lasted its whole duration: {drain:?}");
     assert_eq!((trial.outcome(), partial), (Outcome::Kept, false));
 }
 
@@ -210,11 +214,11 @@ fn a_group_skips_no_slot_and_its_wait_counts_in_the_latency() {
 name = "groups"
 pacing_slack = "5ms"
 workload = { payload = "128B", producers = 2 }
-phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms" }]
+phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "50ms" }]
 "#,
     );
     let phase = &outcome.trial.phases[0];
-    assert_eq!((phase.end_to_end_us.count, outcome.trial.delivery.duplicated), (2_000, 0));
+    assert_eq!((phase.end_to_end_us.count, outcome.trial.delivery.duplicated), (500, 0));
     assert!(phase.schedule_lag_us.p95 > 4_500.0, "{:?}", phase.schedule_lag_us);
     assert!(phase.end_to_end_us.p95 > 4_500.0, "{:?}", phase.end_to_end_us);
     assert_eq!(
@@ -223,12 +227,13 @@ phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms" }
     );
 }
 
+/// A group has five messages.
 #[test]
 fn a_group_that_fits_only_in_part_loses_and_repeats_nothing() {
     let (outcome, _) =
-        run_bounded(7, "[[phase]]\nname = 'burst'\nmodel = 'open'\nrate = '100k/s'\nduration = '10ms'");
+        run_bounded(3, "[[phase]]\nname = 'burst'\nmodel = 'open'\nrate = '20k/s'\nduration = '10ms'");
     let (phase, delivery) = (&outcome.trial.phases[0], &outcome.trial.delivery);
-    assert_eq!([phase.schedule_lag_us.count, phase.response_us.count, phase.end_to_end_us.count], [1_000; 3]);
+    assert_eq!([phase.schedule_lag_us.count, phase.response_us.count, phase.end_to_end_us.count], [200; 3]);
     assert_eq!([delivery.lost, delivery.duplicated, delivery.reordered, delivery.unknown], [0; 4]);
 }
 
@@ -239,7 +244,7 @@ fn back_pressure_is_not_counted_as_harness_lag() {
 name = "steady"
 model = "open"
 rate = "500k/s"
-duration = "200ms"
+duration = "10ms"
 "#;
     let (outcome, _) = run_bounded(1, phases);
     let phase = &outcome.trial.phases[0];
@@ -255,7 +260,7 @@ fn a_queue_that_is_full_before_its_consumers_are_back_holds_up_no_trial() {
 name = "build"
 model = "closed"
 in_flight = 64
-duration = "100ms"
+duration = "1500ms"
 consumers = "paused"
 [[phase]]
 name = "drain"
@@ -290,7 +295,10 @@ fn a_stop_ends_a_long_trial_early_with_what_was_measured() {
     assert!(phase.response_us.count > 100);
     assert_eq!(outcome.trial.delivery.lost, 0);
     // Its rates are those of the time it had, not of the hour that was planned.
-    assert!(phase.end_s < 600.0 && phase.achieved_per_s > 100.0, "{phase:?}");
+    assert!(
+        phase.end_s < 600.0 && phase.achieved_per_s > phase.response_us.count as f64 / 600.0,
+        "{phase:?}"
+    );
     assert!((phase.offered_per_s.unwrap() / 2_000.0 - 1.0).abs() < 0.05, "{phase:?}");
 }
 

@@ -147,25 +147,26 @@ impl Drop for Turn<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::collections::BTreeSet;
 
     use futures_util::FutureExt as _;
     use futures_util::future::join_all;
+    use queuebench_waiting::in_time;
 
     use super::*;
 
     #[tokio::test]
     async fn tasks_wake_in_the_order_of_their_due_times_and_never_early() {
         let start = clock::now();
-        let order = RefCell::new(Vec::new());
+        let waiting = RefCell::new(BTreeSet::new());
         // Each comes before all that wait already.
         let waits = (1..=100).rev().map(async |number| {
             let due = start + 20_000_000 + number * 50_000;
+            waiting.borrow_mut().insert(number);
             assert!(PreciseTimer::new(Pacing::Sleep).unwrap().until(due, || false).await.unwrap() >= due);
-            order.borrow_mut().push(number);
+            assert_eq!(waiting.borrow_mut().pop_first(), Some(number));
         });
-        join_all(waits).await;
-        assert_eq!(order.into_inner(), Vec::from_iter(1..=100));
+        in_time("every task wakes", join_all(waits)).await;
     }
 
     #[tokio::test]
@@ -177,6 +178,6 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         assert!(second.until(due - 1, || false).now_or_never().is_none());
         is_stopped.set(true);
-        assert!(tokio::time::timeout(Duration::from_secs(10), waiting).await.is_ok());
+        in_time("the first task sees the stop", waiting).await.unwrap();
     }
 }

@@ -12,6 +12,7 @@ use queuebench_harness::plan::Plan;
 use queuebench_harness::profile::Profile;
 use queuebench_harness::trial::TrialConfig;
 use queuebench_model::{DeliveryVerdict, Trial};
+use queuebench_waiting::DEADLINE;
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterConfig;
@@ -131,7 +132,9 @@ fn trial(lies: &[Lie]) -> (Trial, Vec<String>) {
     let config = ClusterConfig {
         endpoints: lies.iter().map(|lie| node(*lie, Arc::clone(&store))).collect(),
         prefix: "t".to_owned(),
-        catch_up_ms: 300,
+        timeout_ms: DEADLINE.as_millis().try_into().expect("minutes"),
+        // These nodes never lag, so a second reading shows the same as the first.
+        catch_up_ms: 1,
         ..ClusterConfig::default()
     };
     let spec = TrialConfig::standalone("liar", Profile::parse(PROFILE, "test").expect("a profile"));

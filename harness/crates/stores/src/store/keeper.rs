@@ -222,6 +222,7 @@ mod tests {
 
     use queuebench_harness::plan::{Plan, Shard};
     use queuebench_harness::profile::Profile;
+    use queuebench_waiting::block_until;
 
     use super::*;
     use crate::consistency::history::Kind;
@@ -267,9 +268,7 @@ mod tests {
             let recorder = workers.add(index);
             for number in (index.into()..count).step_by(2) {
                 // This store is faster than any check.
-                while recorder.lock().records.len() > PART {
-                    std::thread::sleep(POLL_INTERVAL / 10);
-                }
+                block_until("the check has taken a part", || recorder.lock().records.len() <= PART);
                 operate(&store, &recorder, number);
             }
         };

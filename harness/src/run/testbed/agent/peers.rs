@@ -146,13 +146,15 @@ fn reachable(mut addresses: Vec<IpAddr>) -> Vec<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_waiting::{DEADLINE, block_until};
+
     use super::*;
 
     #[test]
     fn the_port_answers_only_pings_with_its_token_and_only_while_it_is_open() {
         let (port, guard) = open_port([7; 16]).unwrap();
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
-        client.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        client.set_read_timeout(Some(DEADLINE)).unwrap();
         let packet = |sent, theirs, token| Packet { sent, theirs }.encode(&[token; 16]);
         let too_long = [packet(3, 0, 7), vec![0; 8]].concat();
         for bytes in [packet(1, 0, 8), packet(2, 5, 7), too_long, vec![7; 16], Vec::new(), packet(4, 0, 7)] {
@@ -161,10 +163,10 @@ mod tests {
         assert_eq!(Packet::receive(&client, &port.token).unwrap().unwrap().0.sent, 4);
 
         // Both ends read one clock.
-        let offset = (0..20).find_map(|_| ping(&port)).unwrap();
+        let offset = block_until("the port answers", || ping(&port));
         assert!((offset.low_ns..=offset.high_ns).contains(&0), "{offset:?}");
         drop(guard);
-        assert!((0..1_000).any(|_| ping(&port).is_none()));
+        block_until("the port is closed", || ping(&port).is_none());
     }
 
     #[test]

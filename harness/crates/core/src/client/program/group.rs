@@ -167,8 +167,7 @@ impl Drop for Group {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use queuebench_waiting::{DEADLINE, in_time};
     use tokio::io::AsyncReadExt as _;
 
     use super::*;
@@ -179,13 +178,14 @@ mod tests {
             return;
         }
         let mut command = Command::new("sh");
-        command.args(["-c", "env -i setsid sh -c 'sleep 60 & echo started'"]).stdout(Stdio::piped());
+        let daemon = format!("env -i setsid sh -c 'sleep {} & echo started'", 2 * DEADLINE.as_secs());
+        command.args(["-c", &daemon]).stdout(Stdio::piped());
         let (group, mut child) = Group::spawn(command).unwrap();
         child.wait().await.unwrap();
         drop(group);
         // The daemon holds the pipe open for as long as it lives.
         let (mut pipe, mut text) = (child.stdout.unwrap(), String::new());
-        tokio::time::timeout(Duration::from_secs(20), pipe.read_to_string(&mut text)).await.unwrap().unwrap();
+        in_time("the daemon ends", pipe.read_to_string(&mut text)).await.unwrap();
         assert_eq!(text, "started\n");
     }
 }

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use futures_util::FutureExt as _;
 use queuebench_queue::Queue as _;
+use queuebench_waiting::{DEADLINE, in_time, until};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
@@ -52,23 +53,22 @@ type Outcomes = mpsc::UnboundedReceiver<(u64, Outcome)>;
 
 /// A client with one connection to such a gateway.
 async fn client(
-    timeout_ms: u64,
     answers: &'static [&'static [u8]],
 ) -> (Pipeline, PipelinePublisher, Arc<OutcomeSink>, Outcomes) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(gateway(listener, answers));
-    client_of(&address, timeout_ms).await
+    client_of(&address, DEADLINE).await
 }
 
 async fn client_of(
     address: &std::net::SocketAddr,
-    timeout_ms: u64,
+    timeout: Duration,
 ) -> (Pipeline, PipelinePublisher, Arc<OutcomeSink>, Outcomes) {
     let address = address.to_string();
     let pipeline = Pipeline::open(PipelineConfig {
         connections: 1,
-        timeout_ms,
+        timeout_ms: timeout.as_millis().try_into().unwrap(),
         gateway: address.clone(),
         feeds: vec![address],
         ..PipelineConfig::over(Backend::Memory)
@@ -82,7 +82,7 @@ async fn client_of(
 
 #[tokio::test]
 async fn long_requests_go_out_whole_one_after_another() {
-    let (_pipeline, publisher, _sink, mut heard) = client(5_000, &[ANSWER]).await;
+    let (_pipeline, publisher, _sink, mut heard) = client(&[ANSWER]).await;
     for token in 0..3 {
         let message = Message::new(vec![7; MAX_PAYLOAD_BYTES]);
         let _ = publisher.publish(message, Token(token)).await.unwrap();
@@ -92,12 +92,17 @@ async fn long_requests_go_out_whole_one_after_another() {
 
 #[tokio::test]
 async fn a_response_timeout_fails_only_its_own_request() {
-    let (_pipeline, publisher, _sink, mut heard) = client(300, &[b"", ANSWER]).await;
-    let wanted = [Outcome::Unknown(UnknownReason::TimedOut), Outcome::Acknowledged];
-    for (token, outcome) in (0..).zip(wanted) {
-        let _ = publisher.publish(Message::new("kWh"), Token(token)).await.unwrap();
-        assert_eq!(heard.recv().await, Some((token, outcome)));
-    }
+    let (_pipeline, publisher, _sink, mut heard) = client(&[b"", ANSWER]).await;
+    let _ = publisher.publish(Message::new("kWh"), Token(0)).await.unwrap();
+    // The clock runs on afterwards: a paused one would jump ahead while an answer is on its way.
+    tokio::time::pause();
+    tokio::time::advance(DEADLINE).await;
+    tokio::time::resume();
+    let outcome = in_time("the request times out", heard.recv()).await;
+    assert_eq!(outcome, Some((0, Outcome::Unknown(UnknownReason::TimedOut))));
+
+    let _ = publisher.publish(Message::new("kWh"), Token(1)).await.unwrap();
+    assert_eq!(heard.recv().await, Some((1, Outcome::Acknowledged)));
 }
 
 #[tokio::test]
@@ -124,7 +129,7 @@ async fn a_response_timeout_ends_a_partly_written_request() {
 
 #[tokio::test]
 async fn a_request_sent_while_a_connection_closes_uses_the_next_one() {
-    let (_pipeline, publisher, sink, mut heard) = client(5_000, &[LAST_ANSWER, ANSWER]).await;
+    let (_pipeline, publisher, sink, mut heard) = client(&[LAST_ANSWER, ANSWER]).await;
     assert!(sink.next.set(publisher.clone()).is_ok());
     let _ = publisher.publish(Message::new("last"), Token(0)).await.unwrap();
     assert_eq!(heard.recv().await, Some((0, Outcome::Acknowledged)));
@@ -134,22 +139,21 @@ async fn a_request_sent_while_a_connection_closes_uses_the_next_one() {
 #[tokio::test]
 async fn a_request_times_out_while_the_gateway_is_down() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (pipeline, publisher, _sink, mut heard) = client_of(&listener.local_addr().unwrap(), 100).await;
+    let (pipeline, publisher, _sink, mut heard) =
+        client_of(&listener.local_addr().unwrap(), Duration::from_millis(100)).await;
     drop(listener);
-    while pipeline.statistics().reconnects == 0 {
-        tokio::task::yield_now().await;
-    }
+    until("the client has lost its connection", async || pipeline.statistics().reconnects > 0).await;
     let _ = publisher.publish(Message::new("unsent"), Token(7)).await.unwrap();
-    let outcome = tokio::time::timeout(Duration::from_secs(20), heard.recv()).await;
-    assert_eq!(outcome, Ok(Some((7, Outcome::Rejected(RejectReason::NotSent)))));
+    let outcome = in_time("the request times out", heard.recv()).await;
+    assert_eq!(outcome, Some((7, Outcome::Rejected(RejectReason::NotSent))));
 }
 
 #[tokio::test]
 async fn closing_ends_the_wait_for_a_connection() {
-    let (pipeline, publisher, _sink, _heard) = client(600_000, &[b""]).await;
+    let (pipeline, publisher, _sink, _heard) = client(&[b""]).await;
     let _ = publisher.publish(Message::new("first"), Token(0)).await.unwrap();
     let second = publisher.publish(Message::new("second"), Token(1));
     let (second, closed) = tokio::join!(second, pipeline.close(Duration::ZERO));
     assert_eq!((second, closed), (Err(PublishError::Closed), Ok(())));
-    assert_eq!(publisher.flush(Duration::from_secs(600)).await, 1, "the first has no outcome");
+    assert_eq!(publisher.flush(DEADLINE).await, 1, "the first has no outcome");
 }
