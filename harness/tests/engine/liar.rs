@@ -1,9 +1,9 @@
 //! A queue that injects faults ("lies") and counts them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use queuebench_harness::clock;
@@ -27,6 +27,8 @@ pub(crate) enum Lie {
     LoseKey(&'static str),
     /// Delivers twice.
     Duplicate { every: u64 },
+    /// Delivers each message again after so many further ones.
+    DuplicateBehind { messages: usize },
     /// Delivers again when consumers have had everything for a while.
     DuplicateLate { every: u64 },
     /// Delivers after the next message.
@@ -39,8 +41,8 @@ pub(crate) enum Lie {
     Resurrect { every: u64 },
     /// Acknowledges before storing: the last `held` messages are never delivered.
     AcknowledgeEarly { held: usize },
-    /// Forgets what it acknowledged in the last 200 ms before it is killed, half a second after its first message.
-    ForgetBeforeKill,
+    /// Is killed after [`FAILOVER`] messages, and forgets the `last` ones that it has acknowledged.
+    ForgetBeforeKill { last: u64 },
     /// After [`FAILOVER`] messages the new leader delivers the `last` ones once more.
     ReplayAfterFailover { last: u64 },
     /// The old leader's `last` messages come after the first one of the new leader.
@@ -70,11 +72,13 @@ pub(crate) enum Lie {
     Undecodable,
     /// Delivers `after` messages, and then refuses everything.
     Die { after: u64 },
+    /// Answers only when its publisher is flushed, which is after the load.
+    AnswerAtFlush,
     /// Does not respond in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
 
-const FAILOVER: u64 = 10_000;
+const FAILOVER: u64 = 500;
 
 /// The delay of a late duplicate: far longer than a poll of the counters takes.
 const LATE: Duration = Duration::from_millis(50);
@@ -103,8 +107,8 @@ pub(crate) struct LiarPublisher {
     lie: Lie,
     told: Arc<AtomicU64>,
     seen: Arc<AtomicU64>,
-    first: Arc<OnceLock<Instant>>,
     held: Arc<Mutex<VecDeque<Message>>>,
+    until_flush: Arc<Mutex<Vec<Token>>>,
     /// Accepted and not yet answered.
     open: Arc<AtomicU64>,
     answers: Option<std::sync::mpsc::Sender<Token>>,
@@ -141,8 +145,8 @@ impl Queue for Liar {
             lie: self.lie,
             told: Arc::clone(&self.told),
             seen: Arc::default(),
-            first: Arc::default(),
             held: Arc::default(),
+            until_flush: Arc::default(),
             open,
             answers,
             completions,
@@ -285,6 +289,14 @@ impl Publisher for LiarPublisher {
                 self.forward(message.clone()).await?;
                 self.forward(message).await?;
             }
+            Lie::DuplicateBehind { messages } => {
+                let mut held = self.held.lock().await;
+                held.push_back(message.clone());
+                self.forward(message).await?;
+                if held.len() > messages {
+                    self.forward(held.pop_front().expect("it holds more than none")).await?;
+                }
+            }
             Lie::DuplicateLate { every } if self.lies(every) => {
                 self.forward_after(LATE, message.clone());
                 self.forward(message).await?;
@@ -320,10 +332,12 @@ impl Publisher for LiarPublisher {
                     self.forward(first).await?;
                 }
             }
-            Lie::ForgetBeforeKill => match self.first.get_or_init(Instant::now).elapsed().as_millis() {
-                300..500 => drop(self.told.fetch_add(1, Ordering::SeqCst)),
-                _ => self.forward(message).await?,
-            },
+            Lie::ForgetBeforeKill { last } => {
+                let number = self.seen.fetch_add(1, Ordering::SeqCst);
+                if !(FAILOVER - last..FAILOVER).contains(&number) {
+                    self.forward(message).await?;
+                }
+            }
             Lie::ReplayAfterFailover { last } | Lie::ReorderAfterFailover { last } => {
                 let number = self.seen.fetch_add(1, Ordering::SeqCst);
                 let is_last = (FAILOVER - last..FAILOVER).contains(&number);
@@ -340,6 +354,11 @@ impl Publisher for LiarPublisher {
                 let number = self.seen.fetch_add(1, Ordering::SeqCst);
                 let offset = if number < FAILOVER { number } else { number - last };
                 self.forward(message.with_id(offset.to_string())).await?;
+            }
+            Lie::AnswerAtFlush => {
+                self.forward(message).await?;
+                self.until_flush.lock().await.push(token);
+                return Ok(Submitted::Pending);
             }
             Lie::Stall { .. } => {
                 self.forward(message).await?;
@@ -365,6 +384,9 @@ impl Publisher for LiarPublisher {
     }
 
     async fn flush(&self, deadline: Duration) -> usize {
+        for token in self.until_flush.lock().await.drain(..) {
+            self.completions.complete(token, Outcome::Acknowledged);
+        }
         let answered = async {
             while self.open.load(Ordering::SeqCst) > 0 {
                 tokio::task::yield_now().await;

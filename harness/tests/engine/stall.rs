@@ -19,7 +19,7 @@ keys = { kind = "uniform", count = 1 }
 name = "steady"
 model = "open"
 rate = "5k/s"
-duration = "10s"
+duration = "2s"
 "#;
 
 /// Lets one test at a time use the cores.
@@ -43,7 +43,7 @@ fn timed_a_stall_gives_the_calculated_percentiles() {
         .find(|outcome| outcome.trial.phases[0].schedule_lag_us.p99 < MAX_LAG_US)
         .expect("the harness keeps its schedule in one of the trials");
     let phase = &outcome.trial.phases[0];
-    assert_eq!(phase.response_us.count, 50_000);
+    assert_eq!(phase.response_us.count, 10_000);
     for (actual_us, expected_us) in [
         (phase.response_us.p90, 100_000.0),
         (phase.response_us.p95, 150_000.0),

@@ -32,3 +32,14 @@ pub(crate) fn trial_as(lie: Lie, profile: &str, embedded: bool) -> (Measurement,
         .expect("the liar never fails");
     (outcome, liar.told())
 }
+
+/// Runs a trial for each case, all at once. A trial that misses messages spends seconds waiting for them.
+pub(crate) fn at_once<Case: Send, Found: Send, const N: usize>(
+    cases: [Case; N],
+    trial: impl Fn(Case) -> Found + Sync,
+) -> [Found; N] {
+    std::thread::scope(|scope| {
+        let running = cases.map(|case| scope.spawn(|| trial(case)));
+        running.map(|thread| thread.join().unwrap())
+    })
+}

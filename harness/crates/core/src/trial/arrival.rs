@@ -43,3 +43,17 @@ impl Arrival {
         if self.counts_uncertain && self.outstanding > 0 { RECOVERY } else { Duration::ZERO }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_message_is_followed_by_a_wait_for_its_duplicate() {
+        let is_complete = |quiet_ms| {
+            Arrival { outstanding: 0, counts_uncertain: false, quiet: Duration::from_millis(quiet_ms) }
+                .is_complete()
+        };
+        assert_eq!([0, 299, 300].map(is_complete), [false, false, true]);
+    }
+}
