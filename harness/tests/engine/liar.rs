@@ -74,6 +74,8 @@ pub(crate) enum Lie {
     Die { after: u64 },
     /// Answers only when its publisher is flushed, which is after the load.
     AnswerAtFlush,
+    /// Its publisher takes so long to flush, which is after the load.
+    SlowFlush(Duration),
     /// Does not respond in the first part of every period.
     Stall { period: Duration, length: Duration },
 }
@@ -384,6 +386,9 @@ impl Publisher for LiarPublisher {
     }
 
     async fn flush(&self, deadline: Duration) -> usize {
+        if let Lie::SlowFlush(length) = self.lie {
+            tokio::time::sleep(length).await;
+        }
         for token in self.until_flush.lock().await.drain(..) {
             self.completions.complete(token, Outcome::Acknowledged);
         }

@@ -162,3 +162,13 @@ fn the_evidence_is_bounded_and_has_the_key_whichever_producer_sent_it() {
     assert!(told > 1_000 && (500..=1_000).contains(&evidence.messages.len()));
     assert!(evidence.messages.iter().all(|it| it.key.as_deref() == Some("key-000001")));
 }
+
+/// 300 messages wait for one worker. The producer keeps the phase going until long after they are done.
+#[test]
+fn a_late_producer_does_not_excuse_a_backlog_that_outlasts_its_phase() {
+    let profile = "name = 'drain'\nworkload = { payload = '128B', consumers = 1 }\nconsumer.work = '1ms'\n\
+        phase = [{ name = 'build', model = 'open', rate = '3k/s', duration = '100ms', consumers = 'paused' }, \
+        { name = 'drain', model = 'open', rate = '100/s', duration = '150ms', end_after_drain = '100ms' }]";
+    let lie = Lie::SlowFlush(SECOND);
+    assert_not_verified(&trial(lie, profile).0.trial, 0, "phase drain reached its `duration` of 150ms");
+}

@@ -209,7 +209,8 @@ impl<'a> QueuePhases<'a> {
             },
         };
         if let Some(after) = end_after_drain
-            && !order.halt.is_triggered()
+            // A producer that is late with its last messages leaves time for a halt after the planned end.
+            && order.halt.triggered_at() > order.planned_end
         {
             let cause = format!(
                 "phase {} reached its `duration` of {} before the backlog had been gone for {after}",
