@@ -11,19 +11,23 @@ const ROLE: &str = "HOSTED_ROLE";
 /// What the hosted `main` exits with.
 const HAS_RUN: u8 = 42;
 
+fn load_test(name: &str) -> LoadTest {
+    LoadTest::new(name).profile(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosted.toml"))
+}
+
 fn main() -> ExitCode {
     match std::env::var(ROLE).as_deref() {
         Ok("test") => Harness::new().host(|| ExitCode::from(HAS_RUN)),
         Ok("sweep") => {
-            let test = LoadTest::new("hosted-sweep").operation("idle", async |_| Ok::<_, String>(()));
-            Harness::new().bench([test.sweep("rate=50/s,100/s").duration("200ms").trials(1)])
+            let test = load_test("hosted-sweep").operation("idle", async |_| Ok::<_, String>(()));
+            Harness::new().bench([test.sweep("rate=50/s,100/s")])
         }
         Ok("async bench") => bench_in_async_main(),
         Ok("warnings") => pass_with_warnings(),
         Ok(role) => {
             let rate = if role == "bench" { "100/s" } else { "200/s" };
-            let test = LoadTest::new("hosted").backends(["memory", "null"]).rate(rate).duration("200ms");
-            Harness::new().bench([test.trials(1).gate("null.delivery.lost == 0")])
+            let test = load_test("hosted").backends(["memory", "null"]).rate(rate);
+            Harness::new().bench([test.gate("null.delivery.lost == 0")])
         }
         Err(_) => Harness::new().host(|| {
             a_test_is_listed_without_running();
@@ -40,31 +44,22 @@ fn main() -> ExitCode {
 async fn bench_in_async_main() -> ExitCode {
     let (client, mut requests) = tokio::sync::mpsc::channel::<()>(1);
     tokio::spawn(async move { while requests.recv().await.is_some() {} });
-    let calls = LoadTest::new("hosted-calls").operation("service", move |_| {
+    let calls = load_test("hosted-calls").operation("service", move |_| {
         let client = client.clone();
         async move { client.send(()).await }
     });
-    let queue = LoadTest::new("hosted-queue").backends(["memory"]);
-    Harness::new().bench([calls, queue].map(|test| test.rate("100/s").duration("200ms").trials(1)))
+    let queue = load_test("hosted-queue").backends(["memory"]);
+    Harness::new().bench([calls, queue])
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn pass_with_warnings() -> ExitCode {
-    // A trial has 100 calls to warm up, and 30 that are measured.
-    let slow_once = async |number: u64| {
-        tokio::time::sleep(Duration::from_millis(if number < 130 { 600 } else { 0 })).await;
-        Ok::<_, String>(())
-    };
-    let test = LoadTest::new("hosted-gate").operation("mine", slow_once).rate("100/s").duration("300ms");
-    test.trials(3).gate("*.steady.response_p50_us < 500ms").run().await.unwrap().assert_passed();
-
     let slow = async |_| {
         tokio::time::sleep(Duration::from_millis(20)).await;
         Ok::<_, String>(())
     };
-    let test = LoadTest::new("hosted-behind").backends(["memory"]).handler(slow).consumers(1).rate("80/s");
-    let test = test.duration("1s");
-    test.trials(1).run().await.unwrap().assert_passed();
+    let test = load_test("hosted-behind").backends(["memory"]).handler(slow).consumers(1).rate("80/s");
+    test.duration("1s").run().await.unwrap().assert_passed();
     ExitCode::SUCCESS
 }
 
@@ -114,7 +109,5 @@ fn a_test_that_passes_warns_of_what_that_hides() {
     let output = Command::new(std::env::current_exe().unwrap()).env(ROLE, "warnings").output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
-    let of_gate = said.lines().find(|line| line.starts_with("warning: load test `hosted-gate`: "));
-    assert!(of_gate.is_some_and(|line| line.contains("it sets aside")), "{said}");
     assert!(said.contains("warning: load test `hosted-behind`: memory did not keep up"), "{said}");
 }

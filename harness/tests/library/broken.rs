@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
@@ -13,6 +14,7 @@ use queuebench::queue::{
 use queuebench::{Job, LoadTest};
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;
+use queuebench_waiting::DEADLINE;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::{PAYLOAD, beside, short};
@@ -167,7 +169,10 @@ pub(super) fn over_channel(test: LoadTest) -> LoadTest {
 async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
     let _turn = TURN.lock().await;
     plant(function, bug);
-    let (test, folder) = short("broken", &format!("{PAYLOAD}drain_deadline = '1s'\nworkload.consumers = 2"));
+    // A test that must fail need not wait long for its messages.
+    let drain_s = if wanted.is_some() { 1 } else { DEADLINE.as_secs() };
+    let (test, folder) =
+        short("broken", &format!("{PAYLOAD}drain_deadline = '{drain_s}s'\nworkload.consumers = 2"));
     let test = match function {
         "handler" => test.handler(|_| strike(bug_in("handler"))),
         "messages" => test.messages(|_| format!("{:?}", bug_in("messages"))),
@@ -176,7 +181,7 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
             .operation("mine", |_| strike(bug_in("operation"))),
         _ => over_channel(test),
     };
-    let timeout = if bug == Bug::Hangs { Duration::from_millis(200) } else { Duration::from_secs(10) };
+    let timeout = if bug == Bug::Hangs { Duration::from_millis(200) } else { DEADLINE };
     let (passed, text) = match test.handler_timeout(timeout).run().await {
         Ok(report) => (report.passed(), report.to_string()),
         Err(error) => (false, error.to_string()),
@@ -189,11 +194,30 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
     );
 }
 
+/// One bug for each way in which a driver or an operation can end a test, or is forgiven.
+#[tokio::test]
+#[ignore = "needs more than ten seconds"]
+async fn each_kind_of_bug_has_its_outcome() {
+    for method in ["open", "send", "receive"] {
+        check(method, Bug::Panics, Some(&format!("`Driver::{method}` panicked: a planted bug"))).await;
+    }
+    check("operation", Bug::Panics, Some("the operation `mine` panicked in call 10")).await;
+    for function in ["consumer", "receive", "fatal_error"] {
+        check(function, Bug::Fails, Some("a planted bug")).await;
+    }
+    check("send", Bug::FailsLate, Some("failed to send the last 15 messages")).await;
+    check("ack", Bug::FailsLate, Some("`Driver::ack` failed for the last 15 messages: a planted bug")).await;
+    for function in ["send", "receive"] {
+        check(function, Bug::FailsOnce, None).await;
+    }
+    check("producer", Bug::FailsOnce, Some("a planted bug")).await;
+}
+
 /// Its three dozen loads share the statics, so they run one after the other. As several tests, they would keep every thread of
 /// the test harness waiting.
 #[tokio::test]
 #[ignore = "needs more than ten seconds"]
-async fn each_bug_in_each_function_has_its_outcome() {
+async fn long_check_each_bug_in_each_function_has_its_outcome() {
     a_panic_fails_the_test_and_names_the_function().await;
     a_function_that_stays_broken_fails_the_test().await;
     one_error_is_allowed_only_where_a_queue_recovers_from_it().await;
@@ -268,14 +292,16 @@ async fn exactly_once_covers_a_message_that_the_queue_lost() {
 
 #[tokio::test]
 async fn dead_letters_have_a_gate_and_must_not_be_all() {
-    for (failing, gate, passes) in [(5, "<= 5", true), (6, "<= 5", false), (50, "<= 50", false)] {
+    let cases = [(5, "<= 5", true), (6, "<= 5", false), (50, "<= 50", false)];
+    join_all(cases.map(async |(failing, gate, passes)| {
         let (test, _folder) = short("dead", PAYLOAD);
         let handler =
             move |job: Job| async move { if job.id() < failing { Err("bad order") } else { Ok(()) } };
         let test = test.handler(handler).max_attempts(1).dead_letters(true);
         let report = test.gate(format!("*.delivery.dead_letters {gate}")).run().await.unwrap();
         assert_eq!(report.passed(), passes, "{report}");
-    }
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use super::{PAYLOAD, beside, short};
 async fn a_later_call_overrides_an_earlier_one() {
     let (test, _folder) = short("base", PAYLOAD);
     let base = test.backends(["nats"]).rate("10/s").trials(3).flags(["--duration", "9s", "--seed=7"]);
-    let report = base.backends(["memory"]).trials(1).duration("500ms").rate("20/s").flags(["--rate=40/s"]);
+    let report = base.backends(["memory"]).trials(1).duration("100ms").rate("20/s").flags(["--rate=200/s"]);
     let report = report.run().await.unwrap();
     let memory = report.subject("memory").unwrap();
     assert_eq!((report.subjects().len(), memory.acknowledged), (1, 20));
@@ -24,7 +24,8 @@ async fn a_later_call_overrides_an_earlier_one() {
 #[ignore = "needs Redis"]
 async fn faults_follow_one_another() {
     let (test, _folder) = short("faults", PAYLOAD);
-    let test = test.backends(["redis"]).duration("4s").fault("pause-leader").fault("kill-leader");
+    let test = test.backends(["redis"]).rate("100/s").duration("4s");
+    let test = test.fault("pause-leader").fault("kill-leader");
     let report = test.run().await.unwrap();
     let run = RunFolder::open(report.folder()).unwrap().record().unwrap();
     let [pause, kill] = &run.subjects[0].trials[0].faults[..] else { panic!("{report}") };
@@ -75,9 +76,20 @@ async fn a_handler_on_a_paused_clock_meets_no_condition_on_latency() {
     assert!(std::fs::read_to_string(report.page()).unwrap().contains("paused clock"));
 }
 
+/// It is set for a test that another has started, to read what it prints.
+const INNER: &str = "IS_THE_CAPTURED_TEST";
+
+/// Runs the test of this name in a process of its own, and returns what it prints past the test harness's capture.
+fn printed_by(test: &str) -> String {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--include-ignored", "--exact", test]);
+    let output = command.env(INNER, "1").env_remove("RUST_TEST_NOCAPTURE").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
 #[tokio::test]
 async fn an_undecided_gate_is_printed_past_the_capture() {
-    const INNER: &str = "IS_THE_CAPTURED_TEST";
     if std::env::var_os(INNER).is_some() {
         let (_, folder) = short("undecided", PAYLOAD);
         let call = async |_| Ok::<_, String>(());
@@ -99,14 +111,24 @@ async fn an_undecided_gate_is_printed_past_the_capture() {
             .gate("*.*.response_p50_us <= 1.1x baseline");
         return test.run().await.unwrap().assert_passed();
     }
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "calls::an_undecided_gate_is_printed_past_the_capture"]);
-    let output = command.env(INNER, "1").env_remove("RUST_TEST_NOCAPTURE").output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success()
-            && printed.contains("load test `undecided`: ")
-            && printed.contains("1.1x baseline"),
-        "{output:?}"
-    );
+    let printed = printed_by("calls::an_undecided_gate_is_printed_past_the_capture");
+    assert!(printed.contains("load test `undecided`: ") && printed.contains("1.1x baseline"), "{printed}");
+}
+
+#[tokio::test]
+#[ignore = "needs a calm machine"]
+async fn timed_a_gate_that_passes_warns_of_the_trial_that_it_sets_aside() {
+    if std::env::var_os(INNER).is_some() {
+        let slow_in_first_trial = async |number: u64| {
+            tokio::time::sleep(Duration::from_millis(if number < 50 { 600 } else { 0 })).await;
+            Ok::<_, String>(())
+        };
+        let (_, folder) = short("cold", PAYLOAD);
+        let test = beside("cold").profile(folder.path().join("short.toml")).trials(3);
+        let test = test.operation("mine", slow_in_first_trial).gate("*.steady.response_p50_us < 500ms");
+        return test.run().await.unwrap().assert_passed();
+    }
+    let printed = printed_by("calls::timed_a_gate_that_passes_warns_of_the_trial_that_it_sets_aside");
+    let of_gate = printed.lines().find(|line| line.starts_with("warning: load test `cold`: "));
+    assert!(of_gate.is_some_and(|line| line.contains("it sets aside")), "{printed}");
 }

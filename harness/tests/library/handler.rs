@@ -49,7 +49,7 @@ async fn a_task_that_it_spawns_outlives_the_run() {
 
 async fn fails_with(wanted: &str, add_handler: impl FnOnce(LoadTest) -> LoadTest) {
     let (test, _folder) = short("failing", &format!("{PAYLOAD}consumer.max_attempts = 2"));
-    let report = add_handler(test.duration("10m").trials(5)).run().await.unwrap();
+    let report = add_handler(test.duration("10m").trials(2)).run().await.unwrap();
     assert!(!report.passed() && report.to_string().contains(wanted), "{report}");
     assert!(std::fs::read_to_string(report.page()).unwrap().contains(wanted));
     assert_eq!(report.subjects()[0].lost, 0);

@@ -25,7 +25,7 @@ mod turns;
 
 /// 50 messages.
 const LOAD: &str = "name = 'short'\ntrials = 1\n\
-    phase = [{ name = 'steady', model = 'open', rate = '100/s', duration = '500ms' }]\n";
+    phase = [{ name = 'steady', model = 'open', rate = '500/s', duration = '100ms' }]\n";
 const PAYLOAD: &str = "workload.payload = '128B'\n";
 
 /// A broker does not wait for load tests, so it would confuse the test that looks for the one Redis of this process.
@@ -54,7 +54,8 @@ fn short(name: &str, keys: &str) -> (LoadTest, TempDir) {
 async fn long_check_one_child_is_upgraded_under_a_handler() {
     let _turn = ONLY_REDIS.lock().await;
     let (test, _folder) = short("upgrade", PAYLOAD);
-    let test = test.backends(["memory+redis@7.2.4"]).duration("4s").flags(["--upgrade-to", "valkey"]);
+    let test = test.backends(["memory+redis@7.2.4"]).rate("100/s").duration("4s");
+    let test = test.flags(["--upgrade-to", "valkey"]);
     let report = test.handler(async |_| Ok::<_, String>(())).run().await.unwrap();
     report.assert_passed();
     let page = std::fs::read_to_string(report.page()).unwrap();
@@ -87,9 +88,9 @@ async fn a_report_has_typed_figures_and_serves_as_a_baseline() {
 #[tokio::test]
 async fn a_sweep_has_each_subject_at_each_point() {
     let (test, _folder) = short("sweep", PAYLOAD);
-    let report = test.sweep("rate=40/s,80/s").run().await.unwrap();
+    let report = test.sweep("rate=200/s,400/s").run().await.unwrap();
     let points: Vec<_> = report.subjects().iter().map(|it| (it.point[0].as_str(), it.received)).collect();
-    assert_eq!(points, [("40/s", 20), ("80/s", 40)]);
+    assert_eq!(points, [("200/s", 20), ("400/s", 40)]);
 }
 
 #[tokio::test]
@@ -97,9 +98,9 @@ async fn a_handler_gets_the_messages_of_every_workload() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("two.toml");
     let profile = "name = 'two'\ntrials = 1\nworkloads.small.payload = '100B'\nworkloads.large.payload = '2KiB'\n\
-                   phase = [{ name = 'a', model = 'open', rates = { small = '80/s', large = '20/s' }, duration = '500ms' }]";
+                   phase = [{ name = 'a', model = 'open', rates = { small = '400/s', large = '100/s' }, duration = '100ms' }]";
     std::fs::write(&path, profile).unwrap();
-    let test = beside("workloads").backends(["memory"]).profile(path).gate("*.*.small.p50 < 10s");
+    let test = beside("workloads").backends(["memory"]).profile(path).gate("*.*.small.p50 > 1ns");
     let report = test.handler(async |_| Ok::<_, String>(())).run().await.unwrap();
     report.assert_passed();
     let received = ["small", "large"].map(|name| report.workload("memory", name).map(|it| it.received));

@@ -78,7 +78,8 @@ async fn the_jobs_of_a_warm_up_are_marked_and_not_counted() {
 #[ignore = "needs Redis and FUSE"]
 async fn the_counts_of_a_power_cut_can_leave_out_the_witness() {
     let (test, _folder) = short("witness", PAYLOAD);
-    let (report, _) = run(test.backends(["redis"]).duration("3s").fault("power-cut"), |_| false).await;
+    let test = test.backends(["redis"]).rate("100/s").duration("3s").fault("power-cut");
+    let (report, _) = run(test, |_| false).await;
     let (all, own) = (&report.subjects()[0], report.subjects()[0].without_witness());
     assert_eq!(own.acknowledged + own.rejected + own.unknown, 300, "{own:?}");
     assert!(all.acknowledged > own.acknowledged, "{all:?}");

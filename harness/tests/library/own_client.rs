@@ -153,8 +153,8 @@ impl Driver for List {
 async fn it_meets_our_faults() {
     let _turn = TURN.lock().await;
     let (test, _folder) = short("own client", PAYLOAD);
-    let test = test.with::<Driven<List>>().backends(["list"]).duration("3s").fault("kill-leader");
-    let test = test.gate("list.delivery.consumer_restarts == 0");
+    let test = test.with::<Driven<List>>().backends(["list"]).rate("100/s").duration("3s");
+    let test = test.fault("kill-leader").gate("list.delivery.consumer_restarts == 0");
     let report = test.run().await.unwrap();
     let list = RunFolder::open(report.folder()).unwrap().record().unwrap().subjects.remove(0);
     assert_eq!((list.provisioner, list.trials[0].faults.len()), (Provisioner::Native, 1), "{report}");

@@ -1,11 +1,12 @@
 //! A function of the test as a fault.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use queuebench::{ErrorKind, LoadTest};
 use queuebench_reports::folder::RunFolder;
+use queuebench_waiting::{DEADLINE, until};
 
 use super::{PAYLOAD, beside, short};
 
@@ -15,36 +16,42 @@ async fn returns() -> Result<(), String> {
 
 #[tokio::test]
 async fn it_comes_in_every_trial_after_the_warm_up_and_lasts_until_it_returns() {
-    let calls = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&calls);
-    let count = move |_| std::future::ready(Ok::<_, String>(counter.fetch_add(1, Relaxed)));
-    let calls_before = Arc::new(Mutex::new(Vec::new()));
-    let noted = Arc::clone(&calls_before);
+    let faults = Arc::new(AtomicU64::new(0));
+    let seen = Arc::clone(&faults);
+    // A trial has 100 calls to warm up, and 50 that are measured. It cannot end before its fault has begun.
+    let call = move |number: u64| {
+        let seen = Arc::clone(&seen);
+        async move {
+            if number % 150 == 149 {
+                until("the fault of this trial begins", async || seen.load(Relaxed) > number / 150).await;
+            }
+            returns().await
+        }
+    };
+    let counter = Arc::clone(&faults);
     let fault = move || {
-        noted.lock().unwrap().push(calls.load(Relaxed));
+        counter.fetch_add(1, Relaxed);
         async {
             tokio::time::sleep(Duration::from_millis(300)).await;
             returns().await
         }
     };
-    // A trial has 100 calls to warm up, and 150 that are measured.
-    let test = beside("own-fault").operation("mine", count).rate("100/s").duration("1500ms").trials(2);
-    let report = test.fault_with("power-cut", "300ms", fault).run().await.unwrap();
+    let test = beside("own-fault").operation("mine", call).rate("100/s").duration("500ms").trials(2);
+    let report = test.handler_timeout(DEADLINE).fault_with("power-cut", "100ms", fault).run().await.unwrap();
     report.assert_passed();
-    let calls_before = calls_before.lock().unwrap().clone();
-    assert!(matches!(calls_before[..], [101..250, 351..500]), "{calls_before:?}");
+    assert_eq!(faults.load(Relaxed), 2);
     let run = RunFolder::open(report.folder()).unwrap().record().unwrap();
     for trial in &run.subjects[0].trials {
         let fault = &trial.faults[0];
-        assert!(fault.start_s >= 1.3 && fault.end_s >= Some(fault.start_s + 0.3), "{fault:?}");
+        assert!(fault.start_s >= 1.1 && fault.end_s >= Some(fault.start_s + 0.3), "{fault:?}");
     }
 }
 
 #[tokio::test]
 async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
     let (test, _folder) = short("own-fault-queue", PAYLOAD);
-    let test = test.duration("1500ms").fault_with("drop the cache", "200ms", returns);
-    let report = test.fault_with("drop the index", "800ms", returns).run().await.unwrap();
+    let test = test.rate("100/s").duration("1s").fault_with("drop the cache", "100ms", returns);
+    let report = test.fault_with("drop the index", "300ms", returns).run().await.unwrap();
     report.assert_passed();
     let text = report.to_string();
     assert!(text.contains("memory: drop the cache") && text.contains("memory: drop the index"), "{text}");
@@ -53,22 +60,23 @@ async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
 }
 
 #[tokio::test]
-async fn a_slow_job_after_it_is_no_outage_of_the_queue() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_slow_job_after_it_is_no_outage_of_the_queue() {
     let is_next_slow = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_next_slow);
     let (test, _folder) = short("own-fault-slow-job", PAYLOAD);
-    let test = test.duration("4s").consumers(1).handler(move |_| {
-        let seconds = if is_next_slow.swap(false, Relaxed) { 2 } else { 0 };
+    let test = test.rate("100/s").duration("2s").consumers(1).handler(move |_| {
+        let seconds = if is_next_slow.swap(false, Relaxed) { 1 } else { 0 };
         async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             returns().await
         }
     });
-    let test = test.fault_with("nothing", "1s", move || {
+    let test = test.fault_with("nothing", "500ms", move || {
         flag.store(true, Relaxed);
         returns()
     });
-    test.gate("memory.*.unavailable_us < 1500ms").run().await.unwrap().assert_passed();
+    test.gate("memory.*.unavailable_us < 750ms").run().await.unwrap().assert_passed();
 }
 
 #[tokio::test]
@@ -78,7 +86,7 @@ async fn its_error_or_panic_fails_the_test_even_after_the_load() {
         Err::<(), _>("no such node")
     };
     let (test, _folder) = short("own-fault-fails", PAYLOAD);
-    let report = test.fault_with("kill", "100ms", fails_late).run().await.unwrap();
+    let report = test.duration("500ms").fault_with("kill", "10ms", fails_late).run().await.unwrap();
     assert!(
         !report.passed() && report.to_string().contains("the fault `kill` failed: no such node"),
         "{report}"
@@ -88,7 +96,7 @@ async fn its_error_or_panic_fails_the_test_even_after_the_load() {
         panic!("no leader")
     }
     let (test, _folder) = short("own-fault-fails", PAYLOAD);
-    let report = test.fault_with("kill", "100ms", panics).run().await.unwrap();
+    let report = test.duration("1m").fault_with("kill", "10ms", panics).run().await.unwrap();
     assert!(
         !report.passed() && report.to_string().contains("the fault `kill` panicked: no leader"),
         "{report}"

@@ -26,14 +26,24 @@ async fn a_body_may_then_be_shorter_than_the_stamp() {
 }
 
 #[tokio::test]
-#[ignore = "needs NATS, Kafka, RabbitMQ and Redis"]
+#[ignore = "needs NATS and Redis"]
 async fn brokers_carry_it_also_through_retries_and_dead_letters() {
+    carry_it_through_retries_and_dead_letters(["nats", "redis"]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Kafka and RabbitMQ"]
+async fn long_check_further_brokers_carry_it_too() {
+    carry_it_through_retries_and_dead_letters(["kafka", "rabbitmq"]).await;
+}
+
+async fn carry_it_through_retries_and_dead_letters(brokers: [&str; 2]) {
     let (test, _folder) = short("header", &format!("{PAYLOAD}workload.stamp = 'header'"));
     let handler = async |job: Job| {
         assert_eq!(job.body(), format!("order {}", job.id()).as_bytes());
         if job.id().is_multiple_of(10) { Err("bad order") } else { Ok(()) }
     };
-    let test = test.backends(["nats", "kafka", "rabbitmq", "redis"]).messages(|n| format!("order {n}"));
+    let test = test.backends(brokers).messages(|n| format!("order {n}"));
     let report = test.handler(handler).max_attempts(2).dead_letters(true).run().await.unwrap();
     report.assert_passed();
     assert!(

@@ -1,12 +1,15 @@
 //! A test's own key-value store as a subject.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use queuebench::{ErrorKind, LoadTest, Report, Store, StoreError};
 use queuebench_stores::consistency::{self, Verdict, history};
+use queuebench_waiting::DEADLINE;
+use tokio_util::sync::CancellationToken;
 
 use super::beside;
 
@@ -33,8 +36,6 @@ struct Memory {
     bug: Bug,
     keys: Mutex<HashMap<String, Key>>,
     calls: AtomicU64,
-    is_down: AtomicBool,
-    is_read_only: AtomicBool,
 }
 
 #[derive(Default)]
@@ -51,28 +52,22 @@ impl Memory {
     }
 
     /// Returns the number of the call.
-    fn admit(&self) -> Result<u64, StoreError> {
-        if self.is_down.load(Relaxed) {
-            return Err(StoreError::refused("no leader"));
-        }
-        Ok(self.calls.fetch_add(1, Relaxed))
+    fn count_call(&self) -> u64 {
+        self.calls.fetch_add(1, Relaxed)
     }
 }
 
 impl Store for Memory {
     async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         assert!(self.bug != Bug::Panics, "the index is broken");
-        if self.admit()? % 3 == 0 && self.bug == Bug::Flaky {
+        if self.count_call().is_multiple_of(3) && self.bug == Bug::Flaky {
             return Err(StoreError::unknown("connection reset"));
         }
         Ok(self.keys.lock().unwrap().get_mut(name).and_then(|key| key.stale.take().or(key.value.clone())))
     }
 
     async fn put(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
-        let call = self.admit()?;
-        if self.is_read_only.load(Relaxed) {
-            return Err(StoreError::refused("read only"));
-        }
+        let call = self.count_call();
         let mut keys = self.keys.lock().unwrap();
         let key = keys.entry(name.to_owned()).or_default();
         key.writes += 1;
@@ -80,7 +75,7 @@ impl Store for Memory {
         let (is_applied, answer) = match self.bug {
             Bug::LostWrite if strikes => (false, Ok(())),
             Bug::RefusedWriteApplied if strikes => (true, Err(StoreError::refused("not the leader"))),
-            Bug::Flaky if call % 3 == 0 => {
+            Bug::Flaky if call.is_multiple_of(3) => {
                 (key.writes.is_multiple_of(2), Err(StoreError::unknown("connection reset")))
             }
             // A value begins with its id, whose sixth digit counts the phases.
@@ -133,17 +128,71 @@ impl Store for Plain {
     }
 }
 
+/// A store whose fault lasts for a number of calls, so that a late thread cannot miss it.
+#[derive(Default)]
+struct Failing {
+    memory: Memory,
+    reads_on: bool,
+    refusals_left: AtomicU64,
+    has_begun: CancellationToken,
+    has_ended: CancellationToken,
+}
+
+impl Failing {
+    /// Runs the default load for `duration`, with the fault of this `name`.
+    async fn run(self, name: &str, duration: &str, gate: &str) -> Report {
+        let store = Arc::new(self);
+        let test = load(name).store("mine", Arc::clone(&store)).duration(duration).handler_timeout(DEADLINE);
+        let test = test.fault_with(name, "100ms", move || {
+            let store = Arc::clone(&store);
+            async move {
+                store.has_begun.cancel();
+                store.has_ended.cancelled().await;
+                Ok::<_, String>(())
+            }
+        });
+        test.gate(gate).run().await.unwrap()
+    }
+
+    async fn admit(&self) -> Result<(), StoreError> {
+        // The fault is due by then.
+        if self.memory.calls.load(Relaxed) < 380 {
+            return Ok(());
+        }
+        self.has_begun.cancelled().await;
+        if self.refusals_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
+            return Err(StoreError::refused("no leader"));
+        }
+        self.has_ended.cancel();
+        Ok(())
+    }
+}
+
+impl Store for Failing {
+    async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        if !self.reads_on {
+            self.admit().await?;
+        }
+        self.memory.get(key).await
+    }
+
+    async fn put(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        self.admit().await?;
+        self.memory.put(key, value).await
+    }
+}
+
 /// The default load with 450 operations in a trial.
 fn load(name: &str) -> LoadTest {
     beside(name).rate("300/s").duration("500ms").trials(1)
 }
 
-/// 200 compare-and-swaps.
+/// 80 compare-and-swaps.
 async fn swap(test: LoadTest) -> Report {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("swaps.toml");
     let profile = "name = 'swaps'\ntrials = 1\nworkload = { payload = '128B', producers = 2 }\n\
-        phase = [{ name = 'steady', model = 'open', rate = '400/s', duration = '500ms', operation = 'cas' }]";
+        phase = [{ name = 'steady', model = 'open', rate = '400/s', duration = '200ms', operation = 'cas' }]";
     std::fs::write(&path, profile).unwrap();
     test.profile(path).run().await.unwrap()
 }
@@ -198,37 +247,18 @@ async fn one_wrong_answer_fails_the_test_and_the_page_shows_it() {
 
 #[tokio::test]
 async fn errors_during_a_fault_are_an_outage_and_fail_nothing() {
-    let store = Arc::new(Memory::default());
-    let test = load("store-outage").store("mine", Arc::clone(&store)).duration("2s");
-    let test = test.fault_with("kill the leader", "500ms", move || {
-        let store = Arc::clone(&store);
-        async move {
-            store.is_down.store(true, Relaxed);
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            store.is_down.store(false, Relaxed);
-            Ok::<_, String>(())
-        }
-    });
-    let report = test.gate("mine.steady.unavailable_us > 200ms").run().await.unwrap();
+    let store = Failing { refusals_left: 150.into(), ..Failing::default() };
+    let report = store.run("kill the leader", "1s", "mine.steady.unavailable_us > 200ms").await;
     report.assert_passed();
-    assert!(report.subjects()[0].errors["no leader"] > 50, "{report}");
+    assert_eq!(report.subjects()[0].errors["no leader"], 150, "{report}");
     assert!(report.to_string().contains("mine: kill the leader"), "{report}");
 }
 
 #[tokio::test]
 async fn a_store_that_reads_on_while_it_refuses_writes_has_an_outage() {
-    let store = Arc::new(Memory::default());
-    let test = load("store-read-only").store("mine", Arc::clone(&store)).duration("3s");
-    let test = test.fault_with("fill the disk", "500ms", move || {
-        let store = Arc::clone(&store);
-        async move {
-            store.is_read_only.store(true, Relaxed);
-            tokio::time::sleep(Duration::from_millis(1_500)).await;
-            store.is_read_only.store(false, Relaxed);
-            Ok::<_, String>(())
-        }
-    });
-    let report = test.gate("mine.steady.unavailable_us > 1s").run().await.unwrap();
+    // The load has 30 writes a second.
+    let store = Failing { reads_on: true, refusals_left: 45.into(), ..Failing::default() };
+    let report = store.run("fill the disk", "2s", "mine.steady.unavailable_us > 1s").await;
     report.assert_passed();
     assert!(report.to_string().contains("writes;"), "{report}");
 }
@@ -264,25 +294,19 @@ async fn a_call_that_times_out_may_take_effect_later() {
 }
 
 #[tokio::test]
-async fn a_store_that_takes_no_write_or_panics_does_not_pass() {
-    for (bug, wanted) in [
+async fn a_store_that_takes_no_write_damages_values_or_panics_does_not_pass() {
+    let cases = [
         (Bug::TakesNoMoreWrites, "no write of the load succeeded"),
-        (Bug::Panics, "the store `mine` panicked: the index is broken"),
-    ] {
-        let report = load("useless-store").store("mine", Memory::with(bug)).run().await.unwrap();
-        assert!(!report.passed() && report.to_string().contains(wanted), "{report}");
-    }
-}
-
-#[tokio::test]
-async fn a_damaged_value_and_writes_that_end_with_the_warm_up_do_not_pass() {
-    for (bug, wanted) in [
-        (Bug::CutsValues, "which nobody wrote"),
         (Bug::TakesNoMeasuredWrites, "no write of the load succeeded"),
-    ] {
-        let report = load("damaged").store("mine", Memory::with(bug)).run().await.unwrap();
+        (Bug::CutsValues, "which nobody wrote"),
+        (Bug::Panics, "the store `mine` panicked: the index is broken"),
+    ];
+    join_all(cases.map(async |(bug, wanted)| {
+        let test = load("useless-store").rate("100/s").duration("200ms");
+        let report = test.store("mine", Memory::with(bug)).run().await.unwrap();
         assert!(!report.passed() && super::words(&report).contains(wanted), "{bug:?}: {report}");
-    }
+    }))
+    .await;
 }
 
 #[tokio::test]

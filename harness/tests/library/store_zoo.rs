@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use queuebench::{LoadTest, Report, Store, StoreError};
 use queuebench_stores::consistency::history;
+use queuebench_waiting::DEADLINE;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::{beside, words};
 
@@ -44,8 +46,9 @@ impl Bug {
 }
 
 /// These are hardest to find with few and fast calls.
-const HIDDEN_WHEN_FAST: [Bug; 4] =
-    [Bug::LaggingNode, Bug::DeletesFirst, Bug::LostSnapshot, Bug::DeadAfterFault];
+const HIDDEN_WHEN_FAST: [Bug; 3] = [Bug::DeletesFirst, Bug::LostSnapshot, Bug::DeadAfterFault];
+/// This shows only to a read within milliseconds of a write, so it needs a calm machine.
+const HIDDEN_WHEN_BUSY: [Bug; 1] = [Bug::LaggingNode];
 /// These are hardest to judge with many and slow calls.
 const HIDDEN_WHEN_SLOW: [Bug; 4] = [Bug::DroppedWrite, Bug::LostInFailover, Bug::Diverges, Bug::None];
 const FAST: Duration = Duration::from_millis(2);
@@ -136,10 +139,10 @@ impl Store for Animal {
     }
 }
 
-async fn run(test: LoadTest, bug: Bug, rate: &str, call: Duration) -> (Report, Arc<Animal>) {
+async fn run(test: LoadTest, bug: Bug, call: Duration, fault_at: &str) -> (Report, Arc<Animal>) {
     let store = Arc::new(Animal { bug, call, state: Mutex::default() });
     let victim = Arc::clone(&store);
-    let test = test.store("mine", Arc::clone(&store)).rate(rate).fault_with("restart", "3s", move || {
+    let test = test.store("mine", Arc::clone(&store)).fault_with("restart", fault_at, move || {
         victim.strike();
         std::future::ready(Ok::<_, String>(()))
     });
@@ -150,7 +153,7 @@ async fn run(test: LoadTest, bug: Bug, rate: &str, call: Duration) -> (Report, A
 async fn misjudged(test: impl Fn(&str) -> LoadTest, bugs: &[Bug], rate: &str, call: Duration) -> Vec<String> {
     let judge = async |&bug: &Bug| {
         let name = format!("zoo-{bug:?}-{rate}-{call:?}");
-        let (report, _) = run(test(&name), bug, rate, call).await;
+        let (report, _) = run(test(&name).rate(rate), bug, call, "3s").await;
         let is_right = report.passed() == (bug == Bug::None) && words(&report).contains(bug.words());
         let loses =
             matches!(bug, Bug::LostSnapshot | Bug::LostInFailover | Bug::DroppedWrite | Bug::Diverges);
@@ -165,13 +168,14 @@ fn impatient(name: &str) -> LoadTest {
     beside(name).handler_timeout(Duration::from_secs(3))
 }
 
-fn quick(name: &str) -> LoadTest {
-    impatient(name).trials(1)
+fn one_trial(name: &str) -> LoadTest {
+    beside(name).handler_timeout(DEADLINE).trials(1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs more than ten seconds"]
+#[ignore = "needs several seconds"]
 async fn one_trial_finds_each_bug() {
+    let quick = |name: &str| impatient(name).trials(1).duration("4s");
     let wrong = join_all([
         misjudged(quick, &HIDDEN_WHEN_FAST, "50/s", FAST),
         misjudged(quick, &HIDDEN_WHEN_SLOW, "500/s", SLOW),
@@ -189,9 +193,8 @@ async fn long_check_every_default_run_finds_each_bug() {
     for _ in 0..runs {
         // More at once would starve the stores, whose lag is a few milliseconds.
         for (rate, call) in [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)] {
-            wrong.extend(
-                misjudged(impatient, &[HIDDEN_WHEN_FAST, HIDDEN_WHEN_SLOW].concat(), rate, call).await,
-            );
+            let bugs = [&HIDDEN_WHEN_BUSY[..], &HIDDEN_WHEN_FAST, &HIDDEN_WHEN_SLOW].concat();
+            wrong.extend(misjudged(impatient, &bugs, rate, call).await);
         }
     }
     assert!(wrong.is_empty(), "{} are misjudged:\n{}", wrong.len(), wrong.join("\n"));
@@ -199,26 +202,45 @@ async fn long_check_every_default_run_finds_each_bug() {
 
 #[tokio::test]
 async fn probes_add_no_call_to_the_load() {
-    let test = quick("zoo-probes").duration("4s");
-    let (report, store) = run(test, Bug::None, "100/s", FAST).await;
+    let test = one_trial("zoo-probes").rate("100/s").duration("1s");
+    let (report, store) = run(test, Bug::None, FAST, "100ms").await;
     report.assert_passed();
     let entries = history::read(&report.folder().join("histories/mine-0.jsonl")).unwrap();
     assert_eq!(entries.len(), store.state.lock().unwrap().calls);
     // The steps around the load have the high numbers.
     let of_load = || entries.iter().filter(|entry| entry.process < 1 << 32);
-    assert_eq!(of_load().count(), 500);
-    assert_eq!(of_load().filter(|entry| entry.argument.is_some()).count(), 50);
-    assert_eq!(report.subjects()[0].acknowledged, 500);
+    assert_eq!(of_load().count(), 200);
+    assert_eq!(of_load().filter(|entry| entry.argument.is_some()).count(), 20);
+    assert_eq!(report.subjects()[0].acknowledged, 200);
 }
 
 #[tokio::test]
 async fn the_last_steps_wait_for_a_fault_that_outlasts_the_load() {
+    /// Its measured load cannot end before the fault has begun.
+    struct Waiting(Arc<Animal>, CancellationToken);
+
+    impl Store for Waiting {
+        async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+            self.0.get(key).await
+        }
+
+        async fn put(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
+            // A value begins with its id, whose sixth digit counts the phases.
+            if value[5] >= b'2' {
+                self.1.cancelled().await;
+            }
+            self.0.put(key, value).await
+        }
+    }
+
     let store = Arc::new(Animal { bug: Bug::LostSnapshot, call: FAST, state: Mutex::default() });
-    let test = quick("zoo-late").store("mine", Arc::clone(&store)).duration("500ms");
-    let test = test.fault_with("restart slowly", "200ms", move || {
+    let has_begun = CancellationToken::new();
+    let test = one_trial("zoo-late").store("mine", Waiting(Arc::clone(&store), has_begun.clone()));
+    let test = test.rate("200/s").duration("200ms").fault_with("restart slowly", "10ms", move || {
+        has_begun.cancel();
         let store = Arc::clone(&store);
         async move {
-            sleep(Duration::from_millis(1_500)).await;
+            sleep(Duration::from_secs(1)).await;
             store.strike();
             Ok::<_, String>(())
         }
@@ -230,7 +252,8 @@ async fn the_last_steps_wait_for_a_fault_that_outlasts_the_load() {
 #[tokio::test]
 async fn stores_with_alike_names_keep_their_own_histories() {
     let store = || Animal { bug: Bug::None, call: FAST, state: Mutex::default() };
-    let test = quick("zoo-names").store("a.b", store()).store("a_b", store()).duration("200ms");
+    let test =
+        one_trial("zoo-names").rate("20/s").store("a.b", store()).store("a_b", store()).duration("200ms");
     let report = test.run().await.unwrap();
     for file in ["a-b-0.jsonl", "a-b~2-0.jsonl"] {
         assert!(report.folder().join("histories").join(file).is_file(), "{file}");

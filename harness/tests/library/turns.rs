@@ -1,9 +1,9 @@
 //! Which load tests wait for each other.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use queuebench::{ErrorKind, LoadTest, Report};
+use queuebench_waiting::DEADLINE;
 use tokio::sync::Barrier;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,7 @@ where
             Ok::<_, String>(())
         }
     });
-    test.handler_timeout(Duration::from_secs(60)).run().await.unwrap()
+    test.handler_timeout(DEADLINE).run().await.unwrap()
 }
 
 #[tokio::test]

@@ -232,3 +232,27 @@ impl Mixed {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_read_of_its_key_is_due_as_soon_as_a_write_is_acknowledged() {
+        let plan = MixedPlan {
+            seed: 0,
+            few_keys: None,
+            is_measured: vec![true],
+            cold: 0..0,
+            cold_used: AtomicU32::new(0),
+        };
+        let mixed = Mixed::new(Arc::new(plan));
+        let write = mixed.begin_write(Operation { phase: 0, slot: BLOCK, lane: 0, due: 0 }, 5);
+        assert_eq!(mixed.until_probe().now_or_never(), None);
+        mixed.end_write(&write, true);
+        assert_eq!(mixed.until_probe().now_or_never(), Some(()));
+        assert_eq!(mixed.begin_read(BLOCK + 1, 7), Read::AfterWrite(5));
+    }
+}

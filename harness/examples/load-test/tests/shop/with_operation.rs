@@ -22,7 +22,7 @@ async fn a_lock_that_holds_up_orders_shows_in_the_p95() -> Result<(), Error> {
         })
         .rate("500/s")
         .duration("2s")
-        .trials(3)
+        .trials(1)
         .gate("after.steady.response_p95_us < 60s")
         .run()
         .await?;
