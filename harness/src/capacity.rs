@@ -566,16 +566,25 @@ mod tests {
         assert_eq!(search.found(), (Some(2_000.0), CapacityLimit::Time));
     }
 
-    proptest! {
-        /// For any capacity, the search ends and finds it within the precision and the rounding.
-        #[test]
-        #[ignore = "needs more than ten seconds"]
-        fn every_capacity_is_found(capacity in 2.0_f64..900_000.0, growth in 1.3_f64..10.0) {
+    /// For any capacity, the search ends and finds it within the precision and the rounding.
+    fn assert_capacities_are_found(cases: u32) {
+        proptest!(ProptestConfig::with_cases(cases), |(capacity in 2.0_f64..900_000.0, growth in 1.3_f64..10.0)| {
             let (search, tried) = run(Bounds { growth, ..BOUNDS }, up_to(capacity));
             let found = search.found().0.unwrap();
             prop_assert!(found <= capacity);
             // Three digits of a small number are coarser than the precision.
             prop_assert!(found * 1.06 + 1.0 >= capacity, "{found} of {capacity} by {tried:?}");
-        }
+        });
+    }
+
+    #[test]
+    fn every_capacity_is_found() {
+        assert_capacities_are_found(16);
+    }
+
+    #[test]
+    #[ignore = "needs more than ten seconds"]
+    fn long_check_further_capacities_are_found() {
+        assert_capacities_are_found(256);
     }
 }

@@ -48,10 +48,10 @@ use case::Case;
 use testbed::{SimulatedTestbed, Tried};
 
 /// Each seed takes about a fifth of a second of CPU.
-const SEEDS: Range<u64> = 0..100;
-const FURTHER_SEEDS: Range<u64> = 100..1_000;
-const RIVAL_SEEDS: Range<u64> = 0..40;
-const FURTHER_RIVAL_SEEDS: Range<u64> = 40..600;
+const SEEDS: Range<u64> = 0..30;
+const FURTHER_SEEDS: Range<u64> = SEEDS.end..1_000;
+const RIVAL_SEEDS: Range<u64> = 0..16;
+const FURTHER_RIVAL_SEEDS: Range<u64> = RIVAL_SEEDS.end..600;
 /// Drawing pages takes far longer than the rest, so only one experiment in so many does it.
 const DRAWN_EVERY: u64 = 50;
 

@@ -1,5 +1,7 @@
 //! Properties that hold for every metric and every kind of subject.
 
+use std::ops::Range;
+
 use queuebench_model::{Direction, Metric, Unit, Verdict, condition::Operator};
 use queuebench_numerics::bootstrap::seed_of;
 
@@ -21,7 +23,9 @@ use crate::{
 };
 
 /// Each kind gets as many of them.
-const SEEDS: std::ops::Range<u64> = 0..56;
+const SEEDS: Range<u64> = 0..56;
+/// The laws that take long get only these with each change.
+const FEW_SEEDS: Range<u64> = 0..14;
 
 struct Dice(u64);
 
@@ -106,10 +110,14 @@ fn limits(metric: Metric) -> impl Iterator<Item = (Operator, f64)> {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
 fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pass() {
+    assert_harm_makes_no_limit_pass(FEW_SEEDS);
+}
+
+fn assert_harm_makes_no_limit_pass(seeds: Range<u64>) {
+    let changes_min = 1_000 * seeds.end / SEEDS.end;
     let mut changes = 0;
-    for seed in SEEDS {
+    for seed in seeds {
         let (case, mut dice) = Case::draw(seed);
         let mut worse = case.clone();
         let is_delay = worse.harm(&mut dice);
@@ -135,10 +143,10 @@ fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pa
                 passes != [false, true] || was_doubt,
                 "seed {seed}, {measure:?} {operator:?} {limit}: {before:?}, then {after:?}"
             );
-            changes += usize::from(passes == [true, false]);
+            changes += u64::from(passes == [true, false]);
         }
     }
-    assert!(changes > 1_000, "the harm matters to only {changes} limits");
+    assert!(changes > changes_min, "the harm matters to only {changes} limits");
 }
 
 #[test]
@@ -314,8 +322,13 @@ fn a_percentile_is_that_of_all_messages_that_were_due() {
 
 #[test]
 fn harm_to_a_trial_never_turns_a_loser_into_a_winner() {
+    assert_harm_makes_no_winner(FEW_SEEDS);
+}
+
+fn assert_harm_makes_no_winner(seeds: Range<u64>) {
+    let losses_min = 50 * seeds.end / SEEDS.end;
     let mut losses = 0;
-    for seed in SEEDS {
+    for seed in seeds {
         let mut dice = Dice(seed);
         let kind = dice.pick(&Kind::ALL);
         let healthy = Case { kind, stories: vec![Story::healthy(); 3], has_hold: false };
@@ -339,5 +352,12 @@ fn harm_to_a_trial_never_turns_a_loser_into_a_winner() {
         }
         assert_eq!(with_verdict(&loser, ComparisonVerdict::Better), [""; 0], "seed {seed}");
     }
-    assert!(losses > 50, "it lost only {losses} comparisons before the harm");
+    assert!(losses as u64 > losses_min, "it lost only {losses} comparisons before the harm");
+}
+
+#[test]
+#[ignore = "needs more than ten seconds"]
+fn long_check_harm_helps_nobody_in_further_runs() {
+    assert_harm_makes_no_limit_pass(SEEDS);
+    assert_harm_makes_no_winner(SEEDS);
 }

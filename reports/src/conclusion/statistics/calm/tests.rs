@@ -216,24 +216,15 @@ fn differences(runs: u64, ratio: f64, busy: f64, seen: f64) -> u64 {
     found
 }
 
-fn check_beside_a_neighbour(runs: u64) {
+/// Equals rarely differ, and a factor of two is found. `docs/figures.md` has its figures.
+#[test]
+#[ignore = "needs more than ten seconds"]
+fn long_check_a_thousand_runs_beside_a_neighbour() {
+    let runs = 1_000;
     let third = 1.0 / 3.0;
     for (busy, seen) in [(0.0, 1.0), (third, 1.0), (third, 0.0), (2.0 * third, 1.0), (1.0, 1.0)] {
         assert!(differences(runs, 1.0, busy, seen) * 20 < runs);
         let found = differences(runs, 2.0, busy, seen);
         assert_eq!(found * 5 >= runs * 4, busy < 0.5 && seen > 0.5, "{found}");
     }
-}
-
-#[test]
-#[ignore = "needs more than ten seconds"]
-fn beside_a_neighbour_equals_rarely_differ_and_a_factor_of_two_is_found() {
-    check_beside_a_neighbour(200);
-}
-
-/// The figures of `docs/figures.md`.
-#[test]
-#[ignore = "needs more than ten seconds"]
-fn long_check_a_thousand_runs_beside_a_neighbour() {
-    check_beside_a_neighbour(1_000);
 }

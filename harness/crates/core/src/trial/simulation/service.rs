@@ -37,7 +37,8 @@ pub(super) mod outages;
 
 use case::{Case, Health, Message, Results};
 
-const SEEDS: Range<u64> = 100..140;
+const SEEDS: Range<u64> = 100..114;
+const MORE_SEEDS: Range<u64> = SEEDS.end..140;
 /// No rule was fitted to these.
 const FURTHER_SEEDS: Range<u64> = 2_000_000..2_000_500;
 const POLL_S: f64 = 0.05;
@@ -255,5 +256,6 @@ fn no_failing_service_passes_and_no_sound_one_is_blamed() {
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_services() {
+    assert_no_mistake(MORE_SEEDS);
     assert_no_mistake(FURTHER_SEEDS);
 }

@@ -114,7 +114,7 @@ fn a_crowded_key_needs_no_search() {
 
 #[test]
 #[ignore = "needs several seconds"]
-fn a_million_operations_need_no_search() {
+fn long_check_a_million_operations_need_no_search() {
     assert_decided_without_a_step(1_000_000);
 }
 
