@@ -50,6 +50,7 @@ test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
     .ci/tests/servers --kafka
     .ci/tests/servers --timed
     .ci/tests/example
+    .ci/tests/example --long
     .ci/checks/kubernetes --long
 
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/CONTRIBUTING.md.
