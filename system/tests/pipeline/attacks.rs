@@ -62,7 +62,7 @@ impl Progress {
 
 /// One attacker, until it is stopped.
 async fn attacker(edge: Arc<Edge>, attack: Arc<Attack>, progress: Arc<Progress>) {
-    for round in 0_usize.. {
+    for round in 0..usize::MAX {
         let begun = || progress.begun.fetch_add(1, Ordering::Relaxed);
         match &*attack {
             Attack::Requests(kinds) => {

@@ -152,7 +152,7 @@ impl Kafka<'_> {
     ) -> GroupState {
         block_until(what, || match self.0.runtime.block_on(group.look()) {
             Ok(state) if is_wanted(&state) => Ok(state),
-            seen => Err(seen),
+            seen => Err(Box::new(seen)),
         })
     }
 

@@ -101,6 +101,11 @@ fn peer_endpoint(url: &str, port: u16) -> Result<String, StartError> {
     Ok(format!("{scheme}://{}:{port}{}", address.host, network::PATH))
 }
 
+/// As [`KvServer::start_on`], with one port that may be simulated. It is no method, since users get every method.
+pub async fn start_at(http: Listener, config: KvConfig, disk: Arc<dyn Disk>) -> Result<KvServer, StartError> {
+    KvServer::launch(Ports { http, grpc: None, peers: None }, config, disk, Secrets::default()).await
+}
+
 impl KvServer {
     /// Starts a member and serves it.
     ///
@@ -132,12 +137,6 @@ impl KvServer {
         secrets: Secrets,
     ) -> Result<Self, StartError> {
         Self::launch(listeners.into(), config, Arc::new(RealDisk), secrets).await
-    }
-
-    /// As [`KvServer::start_on`], with one port that may be simulated. It is for this project's tests.
-    #[doc(hidden)]
-    pub async fn start_at(http: Listener, config: KvConfig, disk: Arc<dyn Disk>) -> Result<Self, StartError> {
-        Self::launch(Ports { http, grpc: None, peers: None }, config, disk, Secrets::default()).await
     }
 
     pub(crate) async fn launch(

@@ -46,7 +46,7 @@ struct Link {
 
 impl Link {
     fn time_for(&self, bytes: usize) -> Duration {
-        Duration::from_secs_f64(f64::from(u32::try_from(bytes).unwrap()) / self.bytes_per_second)
+        Duration::from_secs_f64(bytes as f64 / self.bytes_per_second)
     }
 
     /// Queues a packet that comes at `at`, and returns when it will have left.

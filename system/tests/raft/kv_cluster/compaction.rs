@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use queuebench_kv::{
     command::{Command, Delete, Operation, Step, Txn},
-    server::{KvConfig, KvServer},
+    server::{KvConfig, KvServer, start_at},
     service::{KvError, Limits},
     store::Store,
 };
@@ -29,9 +29,7 @@ async fn start(dir: &Path, limits: Limits) -> KvServer {
     // The time that a write may take follows the election timeout.
     let node = NodeConfig { segment_bytes: 1 << 20, election_timeout: DEADLINE, ..node };
     let server =
-        KvServer::start_at(listener, KvConfig { limits, ..KvConfig::from(node) }, Arc::new(RealDisk))
-            .await
-            .unwrap();
+        start_at(listener, KvConfig { limits, ..KvConfig::from(node) }, Arc::new(RealDisk)).await.unwrap();
     until("a first write", async || server.kv().write(&Command::put("k", "v"), None).await).await;
     server
 }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use queuebench_kv::{
     client::{KvClient, KvClientError},
-    server::KvServer,
+    server::{KvServer, start_at},
     service::Consistency,
     store::Store,
 };
@@ -70,7 +70,7 @@ impl Disks {
         let mut config = NodeConfig { segment_bytes: 1 << 16, snapshot_entries: 100, ..config };
         (self.tune)(&mut config);
         let disk = Arc::new(self.disks[index].clone());
-        let server = KvServer::start_at(listener, config.into(), disk).await.unwrap();
+        let server = start_at(listener, config.into(), disk).await.unwrap();
         self.servers[index] = Some(server);
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_kv::{client::HttpClient, server::KvServer};
+use queuebench_kv::{client::HttpClient, server::start_at};
 use queuebench_raft::{
     disk::{Disk, DiskFile, RealDisk},
     identity::Membership,
@@ -91,7 +91,7 @@ fn a_disk_below_the_quota_answers_507_until_deletes_make_room() {
         let (listener, url) = bind().await;
         let config = NodeConfig::new("only", &url, Membership::Founder(vec![url.clone()]), dir.path());
         let disk = Arc::new(Share { dir: dir.path().into(), bytes: 24 << 20 });
-        let server = KvServer::start_at(listener, config.into(), disk).await.unwrap();
+        let server = start_at(listener, config.into(), disk).await.unwrap();
         let client = HttpClient::with_tls(None);
         let ask = async |method: Method, key: u32| {
             let value = Bytes::from(vec![1; if method == Method::PUT { VALUE_BYTES } else { 0 }]);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use queuebench_kv::{client::KvClient, server::KvServer, service::Consistency, store::Store};
+use queuebench_kv::{client::KvClient, server::start_at, service::Consistency, store::Store};
 use queuebench_raft::{disk::RealDisk, identity::Membership, node::NodeConfig};
 use queuebench_simulation::simulate;
 use queuebench_waiting::{DEADLINE, until};
@@ -27,7 +27,7 @@ fn data_of_the_first_release_opens_whole() {
                 segment_bytes: 1 << 16,
                 ..NodeConfig::new(&name, &known[index], founders, dir.path().join(&name))
             };
-            servers.push(KvServer::start_at(listener, config.into(), Arc::new(RealDisk)).await.unwrap());
+            servers.push(start_at(listener, config.into(), Arc::new(RealDisk)).await.unwrap());
         }
         KvClient::new(&urls, DEADLINE).put(b"new", "v".into()).await.unwrap();
         for server in &servers {

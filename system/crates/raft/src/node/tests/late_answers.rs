@@ -24,9 +24,9 @@ async fn unchallenged_leader(nodes: &[Arc<Node<Echo>>]) -> usize {
 async fn late_answers_confirm_no_read_that_began_after_them() {
     until("an attempt in which the answers are late, and still count", async || {
         let dir = tempfile::tempdir().unwrap();
-        let places = Places::found(dir.path(), 3).await;
+        let places = Box::pin(Places::found(dir.path(), 3)).await;
         let nodes = places.nodes();
-        let outcome = read_before_late_answers(&nodes, &places.network).await;
+        let outcome = Box::pin(read_before_late_answers(&nodes, &places.network)).await;
         stop_all(nodes).await;
         outcome
     })
