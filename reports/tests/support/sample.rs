@@ -16,7 +16,7 @@ use std::{
 use indexmap::IndexMap;
 use queuebench_model::{Disturbance, Metered, MeteredWindow};
 use queuebench_reports::{
-    histograms::{Histograms, Key, Kind, Span, new_histogram},
+    histograms::{Histograms, Key, Kind, Span, new_histogram, value_at_quantile},
     record::*,
     statistics::WarningCode,
 };
@@ -242,7 +242,7 @@ fn trial(plan: &Plan, index: u32, position: u32, histograms: &mut Histograms) ->
                 }
                 recorded.saturating_record((response_us * 1_000.0) as u64);
             }
-            let us = |q: f64| Some(recorded.value_at_quantile(q) as f64 / 1_000.0);
+            let us = |q: f64| Some(value_at_quantile(&recorded, q) as f64 / 1_000.0);
             let count = (rate * WINDOW_S) as u64;
             windows.push(Window {
                 start_s: start_s + f64::from(window) * WINDOW_S,

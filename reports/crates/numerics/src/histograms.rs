@@ -29,6 +29,11 @@ pub fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, HIGHEST_NS, DIGITS).expect("the bounds are constants and valid")
 }
 
+/// The histogram's own method, compiled in this crate. Its loop over some thousand counts is slow in one that is not optimised.
+pub fn value_at_quantile(histogram: &Histogram<u64>, quantile: f64) -> u64 {
+    histogram.value_at_quantile(quantile)
+}
+
 /// The kind of latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {

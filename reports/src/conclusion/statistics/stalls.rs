@@ -5,7 +5,7 @@ use queuebench_model::{Metric, Model, Subject};
 
 use super::calm;
 use crate::{
-    histograms::{Histograms, Kind},
+    histograms::{Histograms, Kind, value_at_quantile},
     run::{Run, Warning, WarningCode},
     text::millis,
 };
@@ -50,7 +50,7 @@ fn worst_stall(subject: &Subject, phases: &[String], histograms: &Histograms) ->
             .counted(phase)
             .find(|(trial, phase)| trial.faults.is_empty() && phase.model == Model::Open)?;
         let median_us = subject.median(phase, metric)?;
-        let pooled_us = pooled(histograms, subject, phase, kind)?.value_at_quantile(quantile) as f64 / 1e3;
+        let pooled_us = value_at_quantile(&pooled(histograms, subject, phase, kind)?, quantile) as f64 / 1e3;
         let text = format!(
             "{} was far slower in some undisturbed trials of {phase}: its {} is {} ms over all of them, and {} ms in \
              the median trial.",

@@ -7,7 +7,7 @@ use queuebench_model::Window;
 use queuebench_outputs::export::omb::Latencies;
 use serde_json::{Value, json};
 
-use crate::histograms::HIGHEST_NS;
+use crate::histograms::{HIGHEST_NS, value_at_quantile};
 
 type Figure = fn(&Window) -> Option<f64>;
 
@@ -49,7 +49,7 @@ fn highest(windows: &[&Window], figure: Figure) -> Option<f64> {
 }
 
 fn has_failed(histogram: &Histogram<u64>, quantile: f64) -> bool {
-    histogram.value_at_quantile(quantile) >= HIGHEST_NS
+    value_at_quantile(histogram, quantile) >= HIGHEST_NS
 }
 
 /// `None` if nothing was received, and in a record before 0.2.0.

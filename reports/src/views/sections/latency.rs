@@ -10,7 +10,7 @@ use queuebench_outputs::{
 use super::Sections;
 use crate::{
     conclusion::Subject,
-    histograms::Kind,
+    histograms::{Kind, value_at_quantile},
     run::{Counted, Proof},
     text::{Scale, and, count, millis, or_dash},
     views::{
@@ -238,5 +238,5 @@ pub(crate) fn percentile_points(
 }
 
 fn us_at(histogram: &Histogram<u64>, quantile: f64) -> f64 {
-    histogram.value_at_quantile(quantile) as f64 / 1_000.0
+    value_at_quantile(histogram, quantile) as f64 / 1_000.0
 }

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::histograms::value_at_quantile;
+
 /// A latency distribution in microseconds; percentiles from an HdrHistogram with three digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Latency {
@@ -34,7 +36,7 @@ impl Latency {
             return Self::default();
         }
         let us = |ns: u64| ns as f64 / 1_000.0;
-        let at = |q: f64| us(histogram.value_at_quantile(q));
+        let at = |q: f64| us(value_at_quantile(histogram, q));
         Self {
             count: histogram.len(),
             min: us(histogram.min()),

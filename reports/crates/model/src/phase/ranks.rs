@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Latency, Statistic, Trial,
-    histograms::{Histograms, Key, Kind},
+    histograms::{Histograms, Key, Kind, value_at_quantile},
 };
 
 /// Those that every run has, without the maximum.
@@ -120,7 +120,7 @@ impl Trial {
                         histograms.unpacked(&Key::new(subject, self.index, &phase.name, kind))
                 {
                     let value_us = |rank: u64| {
-                        histogram.value_at_quantile((rank as f64 - 0.5) / served as f64) as f64 / 1e3
+                        value_at_quantile(&histogram, (rank as f64 - 0.5) / served as f64) as f64 / 1e3
                     };
                     *known = ranks.into_iter().map(|rank| (rank, value_us(rank))).collect();
                 }
