@@ -1,10 +1,11 @@
-//! The crate keeps its shape: imports run one way.
+//! The core and the crate of profiles keep their shape: imports run one way.
 
 use std::path::{Path, PathBuf};
 
 /// Each module may import only from those before it.
-const MODULES: &str = "allowance line runtime counts event consistency store cluster plan_clock plan recorder ledger messages \
-                       handler user_code trial_config client trial operation shard_output guard queue_trial subject";
+const CORE_MODULES: &str = "allowance line runtime counts event consistency store cluster plan_clock plan recorder ledger messages \
+                            handler user_code trial_config client trial operation shard_output guard queue_trial subject";
+const PROFILE_MODULES: &str = "added_backends threads store cluster profile description";
 
 /// The files of a module, without those that have only tests.
 fn files(path: &Path) -> Vec<PathBuf> {
@@ -34,16 +35,21 @@ fn imports(source: &str) -> Vec<&str> {
 
 #[test]
 fn imports_run_one_way() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let modules: Vec<&str> = MODULES.split_whitespace().collect();
-    let declared = std::fs::read_to_string(source.join("lib.rs")).unwrap();
+    assert_imports_follow(CORE_MODULES, "src");
+    assert_imports_follow(PROFILE_MODULES, "../profile/src");
+}
+
+fn assert_imports_follow(order: &str, folder: &str) {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let modules: Vec<&str> = order.split_whitespace().collect();
+    let declared = std::fs::read_to_string(source.join("lib.rs")).expect("a crate has its root");
     for name in declared.lines().filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")) {
-        assert!(modules.contains(&name.trim_end_matches(';')), "`mod {name}` needs a place in MODULES");
+        assert!(modules.contains(&name.trim_end_matches(';')), "`mod {name}` needs a place in the order");
     }
     let mut backwards = Vec::new();
     for (place, module) in modules.iter().enumerate() {
         for file in files(&source.join(module)) {
-            let text = std::fs::read_to_string(&file).unwrap();
+            let text = std::fs::read_to_string(&file).expect("a module has its file");
             for import in imports(&text).into_iter().filter(|import| modules[place + 1..].contains(import)) {
                 backwards.push(format!("{} imports {import}", file.display()));
             }

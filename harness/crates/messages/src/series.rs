@@ -1,6 +1,6 @@
 //! A rate that follows a dashboard's export: `rate = { series = "friday.csv" }`.
 //!
-//! [`table`] and [`json`] find the [columns](column) of a file, [`values`] reads the numbers of one, with the help of its [`titles`], and [`grid`]
+//! `table` and `json` find the columns of a file, `values` reads the numbers of one, with the help of its `titles`, and `grid`
 //! turns them into one rate for each step. The rates then travel in the profile, so that no trial reads the file.
 
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Recorded traces: records with a timestamp, a key and a payload.
 //!
-//! A trace is JSON lines, a JSON array, or a table with a header. [`recording`] drives all format detection. An
+//! A trace is JSON lines, a JSON array, or a table with a header. `recording` drives all format detection. An
 //! ambiguous value stops the run with an error that names the line and the profile key that resolves it. No error
 //! quotes a value, since a log may keep it. The whole trace is read into a compact form before the load starts.
 //!
