@@ -48,7 +48,12 @@ async fn operations_take_turns_and_may_use_the_tasks_of_the_tests_runtime() {
     let test = test.operation("GET /orders", ask).operation("idle", succeeds).trials(2);
     let report = test.gate("*.steady.response_p95_us > 1ns").run().await.unwrap();
     report.assert_passed();
-    assert_eq!(*served.lock().unwrap(), Vec::from_iter((0..50).chain(150..200)));
+    // The calls of one trial run side by side, so a late one may be overtaken.
+    let mut served = served.lock().unwrap().clone();
+    for of_trial in served.chunks_mut(50) {
+        of_trial.sort_unstable();
+    }
+    assert_eq!(served, Vec::from_iter((0..50).chain(150..200)));
     let asked = report.subject("GET /orders").unwrap();
     assert!(asked.acknowledged == 100 && asked.p50 >= Some(Duration::from_millis(5)), "{asked:?}");
     let markdown = std::fs::read_to_string(report.folder().join("summary.md")).unwrap();
