@@ -231,7 +231,8 @@ async fn a_silent_upstream_costs_three_seconds_at_most() {
     count_only_idle_time();
     let (_silent, url) = listen().await;
     let with_default_timeout = GatewayConfig { ingest: UpstreamConfig::to(&url), ..config(&url, &url) };
-    let (gateway, http) = (gateway::start(with_default_timeout).await.unwrap(), Http::new());
+    let gateway = gateway::start(with_default_timeout).await.unwrap();
+    let http = Http::new();
     let begun = Instant::now();
     http.post(gateway.address(), "/ingest", BODY).await.assert_plain(503, "Service unavailable");
     let took = begun.elapsed();
@@ -326,7 +327,8 @@ async fn a_client_behind_a_trusted_proxy_has_a_rate_of_its_own() {
 
 #[tokio::test]
 async fn metrics_can_be_read_on_a_port_of_their_own_without_the_token() {
-    let (nowhere, http) = (nowhere(), Http::new());
+    let nowhere = nowhere();
+    let http = Http::new();
     let guarded = GatewayConfig {
         bearer_token: Some("secret".into()),
         metrics_port: Some(0),

@@ -19,7 +19,8 @@ fn a_node_on_an_older_copy_of_its_disk_serves_no_old_values() {
         let mut back = nodes.pop().unwrap();
         until("the value there", async || back.get("/custom-data/key").await.is_some()).await;
         back.end().await;
-        let (disk, older) = (directory.path().join(back.id()), directory.path().join("older"));
+        let disk = directory.path().join(back.id());
+        let older = directory.path().join("older");
         copy_dir(&disk, &older);
         let known = [nodes[0].http.clone(), nodes[1].http.clone()];
         back.start(directory.path(), &known);
@@ -54,7 +55,8 @@ fn a_cluster_of_one_is_made_from_a_disk_that_is_left() {
         left.start_with(directory.path(), &[], &[("FORCE_NEW_CLUSTER", "true")]);
         left.until_ready_alone().await;
         assert_eq!(left.get("/custom-data/key").await.as_deref(), Some("value"));
-        let (mut new, elsewhere) = (Process::new(1), tempfile::tempdir().unwrap());
+        let mut new = Process::new(1);
+        let elsewhere = tempfile::tempdir().unwrap();
         new.start(elsewhere.path(), &[left.http.clone()]);
         until("a new machine has joined", async || {
             new.get("/custom-data/key").await.is_some() && new.get("/ready").await.is_some()
@@ -90,7 +92,8 @@ fn a_backup_of_a_serving_node_begins_another_cluster() {
         let backup = directory.path().join("cluster.backup");
         std::fs::write(&backup, download(&nodes[2].http, "/backup").await).unwrap();
         drop(nodes);
-        let (mut new, elsewhere) = (Process::new(1), tempfile::tempdir().unwrap());
+        let mut new = Process::new(1);
+        let elsewhere = tempfile::tempdir().unwrap();
         for value in ["value", "later"] {
             // The second start finds data and keeps it.
             new.start_with(elsewhere.path(), &[], &[("RESTORE", backup.to_str().unwrap())]);

@@ -242,7 +242,9 @@ fn a_member_that_leaves_is_not_missed() {
         assert_eq!(refused, Err(ChangeError::Refused(Refusal::UnknownNode("node-9".parse().unwrap()))));
         nodes[1].set_custom_data("k", "v").await.unwrap();
         let removed = usize::from(nodes[0].is_leader());
-        let (removed, stays, events) = (&nodes[removed], &nodes[1 - removed], &events[1 - removed]);
+        let stays = &nodes[1 - removed];
+        let events = &events[1 - removed];
+        let removed = &nodes[removed];
         // Refused as long as the vote of the one that left counts.
         until("it is removed", async || stays.remove_node(removed.node_id()).await.is_ok()).await;
         let expected = format!("leave {} RemovedByAdmin", removed.node_id());

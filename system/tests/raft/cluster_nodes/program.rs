@@ -221,7 +221,9 @@ fn a_leader_without_a_quorum_reports_no_leader() {
         let (leads, followers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| name == node.id());
         let healthy = async || leads[0].json("/health/detailed").await.unwrap()["healthy"].clone();
         assert_eq!(healthy().await, true);
-        followers.iter().for_each(|node| node.pause());
+        for node in &followers {
+            node.pause();
+        }
         until("the leader without followers names none", async || {
             let (head, body) = ask_at(&leads[0].http, "GET", "/consensus/leader", "", "").await.unwrap();
             head.contains(" 404 ") && body.trim_end() == "no leader elected"
@@ -229,7 +231,9 @@ fn a_leader_without_a_quorum_reports_no_leader() {
         .await;
         assert_eq!(healthy().await, false);
         assert_eq!(leads[0].json("/consensus/stats").await.unwrap()["leader"], "");
-        followers.iter().for_each(|node| node.resume());
+        for node in &followers {
+            node.resume();
+        }
         until("it is well again", async || healthy().await == true).await;
     });
 }

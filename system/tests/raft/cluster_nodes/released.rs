@@ -12,7 +12,9 @@ fn a_cluster_of_8dd12f3_goes_on() {
         let directory = released_data();
         let mut nodes: Vec<_> = (1..=3).map(Process::new).collect();
         let known: Vec<_> = nodes.iter().map(|node| node.http.clone()).collect();
-        nodes.iter_mut().for_each(|node| node.start(directory.path(), &known));
+        for node in &mut nodes {
+            node.start(directory.path(), &known);
+        }
         until("it takes writes", async || nodes[1].put("new", "value").await).await;
         for node in &nodes {
             until("the new value on every node", async || node.get("/custom-data/new").await.is_some()).await;

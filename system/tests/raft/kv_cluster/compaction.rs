@@ -108,7 +108,8 @@ fn slow_deletes_free_a_quarter_of_the_quota() {
     simulate(async {
         let dir = tempfile::tempdir().unwrap();
         let (server, written) = full_store(dir.path()).await;
-        let (kv, three_quarters) = (server.kv(), QUOTA / 4 * 3);
+        let kv = server.kv();
+        let three_quarters = QUOTA / 4 * 3;
         let has_settled =
             |store: &Store| store.compacted() == store.revision() || store.bytes() <= three_quarters;
         for number in 0..written {

@@ -291,7 +291,8 @@ async fn stall_the_leaders_disk() -> Duration {
     let client = cluster.client();
     client.put(b"k", "before".into()).await.unwrap();
     let hung = cluster.leader().await;
-    let (mut ledger, writers) = (Ledger::default(), Writers::start(2, &cluster.urls, 0));
+    let mut ledger = Ledger::default();
+    let writers = Writers::start(2, &cluster.urls, 0);
     cluster.until_written(hung, 10).await;
     let began = Instant::now();
     cluster.disks[hung].fail_now(Fault::Stall);
@@ -323,7 +324,8 @@ fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
         let client = cluster.client();
         client.put(b"k", "1".into()).await.unwrap();
         let full = cluster.leader().await;
-        let (mut ledger, writers) = (Ledger::default(), Writers::start(2, &cluster.urls, 0));
+        let mut ledger = Ledger::default();
+        let writers = Writers::start(2, &cluster.urls, 0);
         cluster.until_written(full, 10).await;
         cluster.disks[full].fail_now(Fault::NoSpace);
         client.put(b"k", "2".into()).await.unwrap();

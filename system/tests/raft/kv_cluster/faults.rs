@@ -320,7 +320,8 @@ fn a_paused_leader_answers_no_stale_read() {
             // Reads that wait inside the stopped process when the others go on.
             let mut reads = JoinSet::new();
             for _ in 0..20 {
-                let (client, url) = (cluster.client.clone(), cluster.url(old, "/kv/k"));
+                let client = cluster.client.clone();
+                let url = cluster.url(old, "/kv/k");
 
                 reads.spawn(async move { client.send(Method::GET, &url, &[], Bytes::new(), DEADLINE).await });
             }
@@ -400,7 +401,8 @@ fn members_join_leave_and_hand_over_under_load() {
         assert_eq!(handed.status, StatusCode::OK, "{:?}", handed.body);
         load.wait_until_healed(began).await;
 
-        let (gone, began) = (0, Instant::now());
+        let gone = 0;
+        let began = Instant::now();
         let path = format!("/raft/members/{}", cluster.members[gone].name);
         let removed = cluster.write(Method::DELETE, &path, Bytes::new()).await;
         assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
@@ -408,7 +410,8 @@ fn members_join_leave_and_hand_over_under_load() {
         cluster.kill(gone);
         load.wait_until_healed(began).await;
 
-        let (leader, began) = (cluster.leader().await, Instant::now());
+        let leader = cluster.leader().await;
+        let began = Instant::now();
         let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
         let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), DEADLINE).await.unwrap();
         assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);

@@ -22,7 +22,8 @@ fn a_write_does_the_same_at_every_member() {
     simulate(async {
         let cluster = Cluster::start(3, &["--quota-bytes=20000"]).await;
         let leader = cluster.leader().await;
-        let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let one = (leader + 1) % 3;
+        let other = (leader + 2) % 3;
         let mut there = keys(&cluster, one).await;
         let first = there.put(put("a", b"1".to_vec(), "once")).await.unwrap().into_inner();
         assert_eq!((first.revision, first.version), (2, 1));
@@ -59,10 +60,13 @@ fn a_write_does_the_same_at_every_member() {
 fn reported_write_outcomes_are_true_while_leaders_change() {
     simulate(async {
         let mut cluster = Cluster::start(3, &[]).await;
-        let (mut done, mut refused, mut unknown) = (0, 0, 0);
+        let mut done = 0;
+        let mut refused = 0;
+        let mut unknown = 0;
         for round in 0..2 {
             let leader = cluster.leader().await;
-            let (next, asked) = ((leader + 1) % 3, (leader + 2) % 3);
+            let next = (leader + 1) % 3;
+            let asked = (leader + 2) % 3;
             let writers = (0..4).map(|writer| {
                 let client = keys(&cluster, asked);
                 async move {

@@ -25,7 +25,8 @@ async fn add_as(cluster: &Cluster, leader: usize, new: usize, learner: bool) -> 
 #[test]
 fn a_node_that_raft_cannot_reach_gets_no_vote() {
     simulate(async {
-        let (port, nobody) = (free_port(), free_port());
+        let port = free_port();
+        let nobody = free_port();
         let detour = format!("--detour=http://127.0.0.1:{port}=http://127.0.0.1:{nobody}");
         let mut cluster = Cluster::start(1, &[&detour]).await;
         let joiner = cluster.start_joiner_at("kv2", port).await;
@@ -56,7 +57,8 @@ fn a_member_that_moved_is_added_where_it_is() {
             cluster.write(Method::PUT, "/kv/k", "after").await;
             cluster.wait_until_whole(moved).await;
             // The others send vote requests and redirect clients to its new address.
-            let (name, url) = (&cluster.members[moved].name, &cluster.members[moved].url);
+            let name = &cluster.members[moved].name;
+            let url = &cluster.members[moved].url;
             for member in 0..3 {
                 let state = cluster.json(member, "/raft/state").await.unwrap();
                 let known = state["members"].as_array().unwrap().iter().find(|known| known["id"] == **name);
