@@ -69,52 +69,8 @@ impl<'c> SimulatedTestbed<'c> {
         let (ui, stop, now) = (Ui::detect(), CancellationToken::new(), Instant::now());
         Self { case, ui, stop, now, peaks_per_s: BTreeMap::new(), tried: Vec::new() }
     }
-}
 
-impl AnyTestbed for SimulatedTestbed<'_> {
-    fn ui(&self) -> &Ui {
-        &self.ui
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.stop.is_cancelled()
-    }
-
-    fn runs_load_here(&self) -> bool {
-        false
-    }
-
-    fn now(&self) -> Instant {
-        self.now
-    }
-
-    async fn remove_leftovers(&mut self) {}
-
-    async fn calibrate(&mut self, _: calibrate::Request<'_>) -> anyhow::Result<Option<Calibration>> {
-        Ok(None)
-    }
-
-    async fn build_servers(&mut self, _: &[Benchmark], _: bool) {}
-
-    async fn admit(
-        &mut self,
-        benchmark: &Benchmark,
-    ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
-        let name = &benchmark.request.name;
-        let mut subject = Subject::new(name, name, Provisioner::Native, Durability::ProcessCrash);
-        subject.version = "1".to_owned();
-        Ok((Ok(subject), Vec::new()))
-    }
-
-    async fn warm_up(&mut self, _: &Benchmark) -> Option<WarmUp> {
-        None
-    }
-
-    async fn discard_servers(&mut self, benchmark: &Benchmark) {
-        self.peaks_per_s.remove(benchmark.request.name.as_str());
-    }
-
-    async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, _: &TrialBar) -> TrialResult {
+    fn play_workload(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>) -> TrialResult {
         let profile = params.profile;
         profile.check().expect("the engine asks for a valid load");
         self.now += profile.planned_duration();
@@ -180,6 +136,65 @@ impl AnyTestbed for SimulatedTestbed<'_> {
             }
             _ => TrialResult::Whole(finished(subject, trial)),
         }
+    }
+}
+
+impl AnyTestbed for SimulatedTestbed<'_> {
+    fn ui(&self) -> &Ui {
+        &self.ui
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
+    fn runs_load_here(&self) -> bool {
+        false
+    }
+
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    async fn remove_leftovers(&mut self) {}
+
+    async fn calibrate(&mut self, _: calibrate::Request<'_>) -> anyhow::Result<Option<Calibration>> {
+        Ok(None)
+    }
+
+    async fn build_servers(&mut self, _: &[Benchmark], _: bool) {}
+
+    async fn admit(
+        &mut self,
+        benchmark: &Benchmark,
+    ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
+        let name = &benchmark.request.name;
+        let mut subject = Subject::new(name, name, Provisioner::Native, Durability::ProcessCrash);
+        subject.version = "1".to_owned();
+        Ok((Ok(subject), Vec::new()))
+    }
+
+    async fn warm_up(&mut self, _: &Benchmark) -> Option<WarmUp> {
+        None
+    }
+
+    async fn discard_servers(&mut self, benchmark: &Benchmark) {
+        self.peaks_per_s.remove(benchmark.request.name.as_str());
+    }
+
+    /// Plays the workloads one after the other, so none slows another down.
+    async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, _: &TrialBar) -> TrialResult {
+        let mut result = self.play_workload(benchmark, params);
+        for (other, profile) in benchmark.beside.iter().zip(params.beside) {
+            let own = TrialParams { label: params.label.clone(), profile, beside: &[], ..*params };
+            let (TrialResult::Whole(first), TrialResult::Whole(finished)) =
+                (&mut result, self.play_workload(other, &own))
+            else {
+                panic!("a case with several workloads has no mishap");
+            };
+            first.beside.push(*finished);
+        }
+        result
     }
 
     fn describe_servers(&self, _: &mut Run) {}

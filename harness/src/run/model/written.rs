@@ -1,29 +1,19 @@
 //! Plays a profile and a command line that a test has written out, on a `memory` queue that carries any load at once.
 
-use std::time::Instant;
-
 use clap::Parser as _;
 use futures_util::FutureExt as _;
-use queuebench_model::Subject;
 use queuebench_reports::folder::RunFolder;
-use queuebench_reports::record::Calibration;
-use queuebench_reports::run::{Run, Warning};
+use queuebench_reports::run::Run;
 use queuebench_reports::sweep::Sweep;
 use serde_json::{Value, json};
 
 use super::case::{Case, Load, Mode, SOUND, Truth};
 use super::testbed::SimulatedTestbed;
 use super::{Line, Played};
+use crate::run::engine::Engine;
 use crate::run::engine::journal::Journal;
-use crate::run::engine::{AnyTestbed, Engine};
 use crate::run::experiment::{Remarks, secrets, workloads};
-use crate::run::testbed::Skip;
-use crate::run::testbed::benchmark::{Benchmark, TrialResult};
-use crate::run::testbed::trial_process::TrialParams;
-use crate::run::testbed::warm_up::WarmUp;
-use crate::run::trial::calibrate;
 use crate::run::{begin_parts, finish, measure};
-use crate::ui::{TrialBar, Ui};
 
 impl Played {
     /// `files` has the name and the text of the profile, and then those of the files that it names. `line` has no quotes.
@@ -63,13 +53,13 @@ impl Played {
             subjects: vec![Truth { name: "memory", capacity_per_s: 1e6, ..SOUND }],
             mishaps: Vec::new(),
         };
-        let mut engine = Engine::new(&experiment, EachWorkloadAlone(SimulatedTestbed::new(&case)));
+        let mut engine = Engine::new(&experiment, SimulatedTestbed::new(&case));
         let measured = measure(&mut engine, &experiment.axes, &mut parts).now_or_never();
         measured.expect("the simulated testbed never waits").unwrap();
         let report = finish(&engine, sweep, &axes, parts).unwrap();
         let sweep = Sweep::open(&RunFolder::open(&report.folder).unwrap()).unwrap();
         let conclusion = report.conclusion(sweep.as_ref());
-        Self { report, sweep, conclusion, tried: engine.testbed.0.tried, folder }
+        Self { report, sweep, conclusion, tried: engine.testbed.tried, folder }
     }
 
     /// The terminal's summary, on one line.
@@ -80,80 +70,5 @@ impl Played {
     /// The record of each point, as `result.json` has it.
     pub(super) fn records(&self) -> Vec<Value> {
         self.points().into_iter().map(|(run, _)| json!(run)).collect()
-    }
-}
-
-/// Simulates the workloads of a trial one after the other, so none slows another down.
-struct EachWorkloadAlone<'c>(SimulatedTestbed<'c>);
-
-impl AnyTestbed for EachWorkloadAlone<'_> {
-    async fn trial(
-        &mut self,
-        benchmark: &Benchmark,
-        params: &TrialParams<'_>,
-        bar: &TrialBar,
-    ) -> TrialResult {
-        let TrialResult::Whole(mut first) = self.0.trial(benchmark, params, bar).await else {
-            panic!("the case has no mishap");
-        };
-        for (other, profile) in benchmark.beside.iter().zip(params.beside) {
-            let own = TrialParams { label: params.label.clone(), profile, beside: &[], ..*params };
-            let TrialResult::Whole(finished) = self.0.trial(other, &own, bar).await else {
-                panic!("the case has no mishap");
-            };
-            first.beside.push(*finished);
-        }
-        TrialResult::Whole(first)
-    }
-
-    fn ui(&self) -> &Ui {
-        self.0.ui()
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.0.is_stopped()
-    }
-
-    fn runs_load_here(&self) -> bool {
-        self.0.runs_load_here()
-    }
-
-    fn now(&self) -> Instant {
-        self.0.now()
-    }
-
-    async fn remove_leftovers(&mut self) {
-        self.0.remove_leftovers().await;
-    }
-
-    async fn calibrate(&mut self, request: calibrate::Request<'_>) -> anyhow::Result<Option<Calibration>> {
-        self.0.calibrate(request).await
-    }
-
-    async fn build_servers(&mut self, benchmarks: &[Benchmark], starts_early: bool) {
-        self.0.build_servers(benchmarks, starts_early).await;
-    }
-
-    async fn admit(
-        &mut self,
-        benchmark: &Benchmark,
-    ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
-        self.0.admit(benchmark).await
-    }
-
-    async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
-        self.0.warm_up(benchmark).await
-    }
-
-    async fn discard_servers(&mut self, benchmark: &Benchmark) {
-        self.0.discard_servers(benchmark).await;
-    }
-
-    fn describe_servers(&self, record: &mut Run) {
-        self.0.describe_servers(record);
-    }
-
-    async fn stop_servers(&mut self) {
-        self.0.stop_servers().await;
     }
 }
