@@ -172,6 +172,27 @@ fn a_run_outlives_its_agent_and_ends_with_its_runner() {
 
 #[test]
 #[ignore = "needs NATS and sshd"]
+fn an_interrupt_while_the_host_is_lost_stops_the_load_once_it_is_back() {
+    let hosts = Hosts::start(&light_load("10m"));
+    let nats = Nats::start();
+    let mut run = hosts.begin_on_one(&format!("{} --runner-timeout 1h", super::compare(&nats)));
+    block_until("the load begins", || nats.streams().have_load());
+    hosts.set_program("exit 255");
+    signal(hosts.agents()[0], Signal::KILL);
+    let mut said = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(said.any(|line| line.contains("to reach its run again")));
+    signal(run.id(), Signal::INT);
+    assert!(said.any(|line| line.contains("the load goes on until its machine is reached")));
+
+    hosts.set_program("exec AGENT");
+    assert!(said.any(|line| line.contains("reached host a again")));
+    assert_exit(&finish(run), 130);
+    assert!(nats.streams().are_gone());
+    assert_eq!(record(hosts.dir.path())["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
 fn long_check_a_run_survives_a_minute_without_its_runner() {
     let hosts = Hosts::start(&light_load("80s"));
     let nats = Nats::start();

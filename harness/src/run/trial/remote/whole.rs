@@ -6,6 +6,7 @@
 //! the load. A runner that follows a run which it did not start is a guest.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ use mirror::Mirror;
 const LOOK_INTERVAL: Duration = Duration::from_millis(400);
 /// How long the command may take to end after Ctrl-C.
 const STOP_LIMIT: Duration = Duration::from_secs(180);
+/// How long an interrupted runner tries to reach a lost machine, to stop the load there.
+const LAST_REACH_LIMIT: Duration = Duration::from_secs(60);
 
 /// The runner's view of the command.
 struct Followed<'a> {
@@ -152,9 +155,9 @@ impl Machines {
     }
 
     /// Tries to reach the command again, after its link broke with the error `lost`. Returns the new link and the
-    /// command's folder. Fails if the command is gone, the time is up, or the user interrupts.
+    /// command's folder. Fails if the command is gone, or the time is up. Ctrl-C shortens that time.
     async fn reconnect(&self, lost: anyhow::Error, out: &Path) -> anyhow::Result<(Arc<Link>, PathBuf)> {
-        let Self { ui, stop, placement, .. } = self;
+        let Self { ui, placement, .. } = self;
         let limit = placement.return_limit();
         ui.say(&format!(
             "warning: {lost:#}; trying for {} to reach its run again\n{}",
@@ -168,25 +171,39 @@ impl Machines {
         let deadline = Instant::now() + limit;
         let mut reason = "it did not answer again".to_owned();
         let mut pause = Duration::ZERO;
+        let mut given_up = pin!(self.give_up_after_stop());
         loop {
             let attempt = async {
                 sleep(pause).await;
                 self.find_command(deadline).await
             };
-            match stop.run_until_cancelled(timeout_at(deadline, attempt)).await {
-                Some(Ok(Ok((link, folder)))) => {
+            let found = tokio::select! {
+                found = timeout_at(deadline, attempt) => found,
+                () = &mut given_up => bail!("{lost:#}; its load stops after the --runner-timeout"),
+            };
+            match found {
+                Ok(Ok((link, folder))) => {
                     ui.say(&format!("reached {} again", link.name()));
                     return Ok((link, folder));
                 }
-                Some(Ok(Err(NotFound::Unreachable(error)))) => reason = format!("{error:#}"),
-                Some(Ok(Err(NotFound::Gone(error)))) => {
+                Ok(Err(NotFound::Unreachable(error))) => reason = format!("{error:#}"),
+                Ok(Err(NotFound::Gone(error))) => {
                     self.keeps_run.set(false);
                     bail!("{lost:#}; {error:#}")
                 }
-                Some(Err(_elapsed)) => bail!("{lost:#}; {reason}"),
-                None => bail!("{lost:#}; its load stops after the --runner-timeout"),
+                Err(_elapsed) => bail!("{lost:#}; {reason}"),
             }
             pause = RETRY_PAUSE;
+        }
+    }
+
+    /// Ends when an interrupted runner should no longer try to reach its command. A guest has no load to stop.
+    async fn give_up_after_stop(&self) {
+        self.stop.cancelled().await;
+        if !self.is_guest.get() {
+            let limit = Span(LAST_REACH_LIMIT);
+            self.ui.say(&format!("the load goes on until its machine is reached; trying for {limit}"));
+            sleep(LAST_REACH_LIMIT).await;
         }
     }
 
