@@ -30,6 +30,7 @@ mod process;
 mod programs;
 mod released;
 mod requests;
+mod requests_turned_away;
 mod rounds;
 mod schema;
 mod series;

@@ -43,6 +43,15 @@ impl Shop {
         tls: Option<TlsAcceptor>,
         answer: impl Fn(usize, String) -> F + Clone + Send + Sync + 'static,
     ) -> Self {
+        Self::start_greeting_after(Duration::ZERO, tls, answer)
+    }
+
+    /// It is silent for `silence` on each new connection, as a distant server is.
+    fn start_greeting_after<F: Future<Output = Response> + Send + 'static>(
+        silence: Duration,
+        tls: Option<TlsAcceptor>,
+        answer: impl Fn(usize, String) -> F + Clone + Send + Sync + 'static,
+    ) -> Self {
         let requests = Arc::<Mutex<Vec<_>>>::default();
         let log = Arc::clone(&requests);
         let router = Router::new().fallback(async move |request: Request| {
@@ -64,6 +73,7 @@ impl Shop {
                     TowerToHyperService::new(router.clone().layer(axum::Extension(ConnectInfo(peer))));
                 let tls = tls.clone();
                 tokio::spawn(async move {
+                    tokio::time::sleep(silence).await;
                     let mut server = auto::Builder::new(TokioExecutor::new());
                     server.http2().max_concurrent_streams(STREAMS);
                     let _ = match tls {
@@ -152,6 +162,7 @@ fn a_request_has_what_the_flags_say_and_no_file_has_its_token() {
     assert_eq!(format!("{} {}", head.method, head.uri), format!("PUT /shops/a%20b/orders?id={id}"));
     let headers = ["trace", "content-type", "authorization"].map(|name| head.headers[name].clone());
     assert_eq!(headers, [&format!("t-{id}"), "application/json", "Bearer s3cret-t0ken"]);
+    assert_eq!(head.headers["user-agent"], concat!("queuebench/", env!("CARGO_PKG_VERSION")));
     assert!(shop.connections() < 50, "each request had a connection of its own");
 
     let mut search = std::process::Command::new("grep");
@@ -183,7 +194,9 @@ fn a_slow_response_holds_no_request_back() {
     for flags in ["", "--http2"] {
         // It answers only once it has all requests.
         let all = Arc::new(Barrier::new(50));
-        let shop = Shop::start(None, move |_, _| {
+        // More requests fall due in this time than a connection of HTTP/2 may carry.
+        let silence = Duration::from_millis(300);
+        let shop = Shop::start_greeting_after(silence, None, move |_, _| {
             let all = Arc::clone(&all);
             async move {
                 all.wait().await;
@@ -224,6 +237,16 @@ fn a_connection_that_the_server_has_closed_costs_no_request() {
     let line = format!("load --url {url} --method get --rate 5/s --duration 2s");
     assert_exit(&command(dir.path(), &words(&line)).output().unwrap(), 0);
     assert_eq!(record(dir.path())["subjects"][0]["trials"][0]["delivery"]["acknowledged"], 10);
+}
+
+#[test]
+fn a_connection_is_not_used_beyond_its_announced_idle_time() {
+    let shop =
+        Shop::start(None, async |_, _| (StatusCode::ACCEPTED, [("keep-alive", "timeout=0")]).into_response());
+    assert_exit(&shop.load("--duration 1s --header User-Agent=mine"), 0);
+    assert_eq!(shop.connections(), 50);
+    let (head, _) = shop.requests.lock().unwrap()[0].clone();
+    assert_eq!(Vec::from_iter(head.headers.get_all("user-agent")), ["mine"]);
 }
 
 #[test]

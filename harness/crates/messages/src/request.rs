@@ -4,12 +4,15 @@ use std::fmt;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING};
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING, USER_AGENT};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{Method, Request, Uri};
 use queuebench_queue::message::Message;
 
 use crate::message::{PathTemplate, Values};
+
+/// Firewalls refuse a request without a `User-Agent`, and an operator should see whose load it is.
+const AGENT: &str = concat!("queuebench/", env!("CARGO_PKG_VERSION"));
 
 /// The server of a URL.
 #[derive(Clone, Debug)]
@@ -87,6 +90,7 @@ impl RequestTemplate {
         if let Some(content_type) = content_type {
             headers.entry(CONTENT_TYPE).or_insert(content_type);
         }
+        headers.entry(USER_AGENT).or_insert(const { HeaderValue::from_static(AGENT) });
         if let Some((name, value)) = &self.credential {
             headers.entry(name).or_insert_with(|| value.clone());
         }

@@ -376,7 +376,12 @@ fn responses(name: &str, http: &HttpFigures) -> String {
         }
     }
     let counts = if counts.is_empty() { "none".to_owned() } else { counts.join(", ") };
-    format!("Requests to {name} over {}: {counts}.", http.protocol)
+    let mut words = format!("Requests to {name} over {}: {counts}.", http.protocol);
+    if http.repeats > 0 {
+        let repeats = count(http.repeats);
+        words.push_str(&format!(" Repeats of requests that the server turned away unprocessed: {repeats}."));
+    }
+    words
 }
 
 fn typical_result(name: &str, results: &ResultFigures) -> Option<String> {

@@ -55,6 +55,8 @@ pub struct HttpFigures {
     pub disconnected: u64,
     /// The accepted requests whose response had no id at `id_from`.
     pub without_id: u64,
+    /// How often a request was sent again, because HTTP/2 proved that the server had not processed it.
+    pub repeats: u64,
 }
 
 impl HttpFigures {
@@ -67,6 +69,7 @@ impl HttpFigures {
         self.timed_out += other.timed_out;
         self.disconnected += other.disconnected;
         self.without_id += other.without_id;
+        self.repeats += other.repeats;
         self
     }
 }

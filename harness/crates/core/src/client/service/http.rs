@@ -1,7 +1,7 @@
 //! Sends a service's messages as HTTP requests, and takes each response for the message's outcome.
 //!
-//! Each request is a task of its own, so a slow response holds no later request back. Nothing is retried, and no redirect
-//! is followed.
+//! Each request is a task of its own, so a slow response holds no later request back. No request is repeated that the
+//! server may have processed, and no redirect is followed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,8 +196,13 @@ impl Client {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Reply {
-        let exchange = self.pool.exchange(request, self.endpoint.id_from.as_ref());
-        tokio::time::timeout(self.endpoint.timeout, exchange).await.unwrap_or(Reply::TimedOut)
+        let mut repeats = 0;
+        let exchange = self.pool.exchange(request, self.endpoint.id_from.as_ref(), &mut repeats);
+        let reply = tokio::time::timeout(self.endpoint.timeout, exchange).await.unwrap_or(Reply::TimedOut);
+        if repeats > 0 {
+            self.endpoint.tally.lock().note_repeats(repeats);
+        }
+        reply
     }
 
     /// Waits up to `deadline` for all responses, and returns how many have not come.

@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,10 +18,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::clock::Nanos;
+
 /// It lets a lost SYN be sent again twice.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// The most requests at once on a connection of HTTP/2. RFC 9113 asks a server to allow at least so many.
 pub(super) const STREAMS_MAX: usize = 100;
+/// hyper wakes nobody when a server's settings arrive, so we look for them this often.
+const SETTINGS_PAUSE: Duration = Duration::from_millis(1);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -36,6 +40,8 @@ pub(super) enum Connection {
 pub(super) struct Exclusive {
     pub(super) sender: http1::SendRequest<Full<Bytes>>,
     pub(super) driver: Driver,
+    /// From then on a request might arrive after the server has closed it. `None` if the server announces no such time.
+    pub(super) expires: Option<Nanos>,
 }
 
 /// Does the reading and writing of a connection of HTTP/1.1 in the task of its request. With a task of its own, each request
@@ -71,12 +77,15 @@ pub(super) struct Connector {
     tls: Option<TlsConnector>,
     /// Whether the user has said that the server speaks HTTP/2.
     knows_http2: bool,
+    /// How many requests the first connection of HTTP/2 could carry at once. Later ones begin with that, so that none
+    /// has to wait for its server's settings under load.
+    first_streams: OnceLock<usize>,
 }
 
 impl Connector {
     pub(super) fn new(origin: &Origin, knows_http2: bool) -> io::Result<Self> {
         let tls = if origin.is_encrypted() { Some(Tls::default().connector()?) } else { None };
-        Ok(Self { origin: origin.clone(), tls, knows_http2 })
+        Ok(Self { origin: origin.clone(), tls, knows_http2, first_streams: OnceLock::new() })
     }
 
     /// Opens a connection. One of HTTP/2 runs on the caller's runtime until its sender is dropped.
@@ -88,21 +97,37 @@ impl Connector {
 
     async fn handshake(&self) -> io::Result<Connection> {
         let (stream, is_http2) = self.stream().await?;
-        if !is_http2 {
-            let (sender, connection) =
-                http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-            return Ok(Connection::Http1(Exclusive { sender, driver: Driver(Some(Box::pin(connection))) }));
+        if is_http2 {
+            return Ok(Connection::Http2(Arc::new(self.multiplex(stream).await?)));
         }
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        Ok(Connection::Http1(Exclusive { sender, driver: Driver(Some(Box::pin(connection))), expires: None }))
+    }
+
+    /// Begins HTTP/2. A server refuses the streams beyond its limit, so the first connection waits to learn that.
+    async fn multiplex(&self, stream: Box<dyn Stream>) -> io::Result<Multiplexed> {
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.initial_max_send_streams(self.first_streams.get().copied().unwrap_or(0));
         let (sender, mut connection) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        let streams = Arc::new(AtomicUsize::new(STREAMS_MAX));
+            builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        while connection.current_max_send_streams() == 0 {
+            if tokio::time::timeout(SETTINGS_PAUSE, &mut connection).await.is_ok() {
+                return Err(io::Error::other(
+                    "the server does not answer in HTTP/2; check the port, `https` and `http2`",
+                ));
+            }
+        }
+        let streams = connection.current_max_send_streams().min(STREAMS_MAX);
+        self.first_streams.get_or_init(|| streams);
+
+        let streams = Arc::new(AtomicUsize::new(streams));
         let allowed = Arc::clone(&streams);
         // A request in flight gets any error of its connection.
         tokio::spawn(poll_fn(move |context| {
             allowed.store(connection.current_max_send_streams().clamp(1, STREAMS_MAX), Relaxed);
             Pin::new(&mut connection).poll(context)
         }));
-        Ok(Connection::Http2(Arc::new(Multiplexed { sender, streams })))
+        Ok(Multiplexed { sender, streams })
     }
 
     /// Also returns whether the stream is for HTTP/2.

@@ -2,21 +2,30 @@
 //!
 //! hyper-util's pool has no bound, and puts all requests of HTTP/2 on one connection, where they wait for its streams.
 
+use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
-use hyper::header::{HOST, HeaderValue};
+use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Request, Response, Uri};
 use parking_lot::Mutex;
 
 use super::connect::{Connection, Connector, Exclusive, Multiplexed, STREAMS_MAX};
 use super::reply::Reply;
+use crate::clock;
 use crate::description::service::IdPlace;
+
+/// How often a request is sent again. A server that turns every request away should not get a flood.
+const REPEATS_MAX: u64 = 10;
+/// A connection is given up so long before its idle time ends, or after half of that time. This covers a round trip.
+const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Pool {
     connector: Arc<Connector>,
@@ -59,11 +68,13 @@ impl Pool {
         if self.is_http2 { self.connections_max * STREAMS_MAX } else { self.connections_max }
     }
 
-    /// Sends a request once, and reads its response.
+    /// Sends a request, and reads its response. It is sent again only if HTTP/2 proves that the server has not processed
+    /// it, which `repeats` counts.
     pub(super) async fn exchange(
         &self,
         mut request: Request<Full<Bytes>>,
         id_from: Option<&IdPlace>,
+        repeats: &mut u64,
     ) -> Reply {
         loop {
             let (mut connection, is_new) = match self.take().await {
@@ -71,7 +82,7 @@ impl Pool {
                 Err(error) => return Reply::NoConnection(error),
             };
             let reply = match &mut connection {
-                Connection::Http1(Exclusive { sender, driver }) => {
+                Connection::Http1(Exclusive { sender, driver, expires }) => {
                     // This also shows whether the server has closed the connection while it was idle.
                     if let Err(error) = driver.run_until(sender.ready()).await {
                         if is_new {
@@ -80,11 +91,20 @@ impl Pool {
                         continue;
                     }
                     request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
-                    driver.run_until(read(sender.try_send_request(request), id_from)).await
+                    let response = sender.try_send_request(request).inspect_ok(|response| {
+                        *expires =
+                            safe_idle_time(response.headers()).map(|time| clock::now() + clock::nanos(time));
+                    });
+                    driver.run_until(read(response, id_from)).await
                 }
                 Connection::Http2(shared) => {
                     self.name_server_in_uri(&mut request);
-                    read(shared.sender.clone().try_send_request(request), id_from).await
+                    let reply = read(shared.sender.clone().try_send_request(request.clone()), id_from).await;
+                    if *repeats < REPEATS_MAX && reply.as_ref().is_err_and(|it| is_unprocessed(it.error())) {
+                        *repeats += 1;
+                        continue;
+                    }
+                    reply
                 }
             };
             match reply {
@@ -106,8 +126,7 @@ impl Pool {
     /// Returns a connection with room for a request, and whether it is new.
     async fn take(&self) -> io::Result<(Connection, bool)> {
         if !self.is_http2 {
-            let idle = self.idle.lock().pop();
-            return match idle {
+            return match self.take_idle() {
                 Some(exclusive) => Ok((Connection::Http1(exclusive), false)),
                 None => Ok((self.connector.connect().await?, true)),
             };
@@ -124,6 +143,12 @@ impl Pool {
             self.multiplexed.lock().push(Arc::clone(shared));
         }
         Ok((connection, true))
+    }
+
+    /// Closes those connections on the way that have expired.
+    fn take_idle(&self) -> Option<Exclusive> {
+        let mut idle = self.idle.lock();
+        std::iter::from_fn(|| idle.pop()).find(|it| it.expires.is_none_or(|expires| clock::now() < expires))
     }
 
     /// Returns `None` if a further connection of HTTP/2 is needed and allowed.
@@ -149,6 +174,24 @@ impl Pool {
     }
 }
 
+/// Whether the server has refused the request's stream, or has ended the connection before that stream (RFC 9113, 8.7).
+fn is_unprocessed(error: &hyper::Error) -> bool {
+    let Some(cause) = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()) else {
+        return false;
+    };
+    let orderly = if cause.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    cause.is_remote() && cause.reason() == Some(orderly)
+}
+
+/// How long a connection can be idle and still carry a request, by a header like `Keep-Alive: timeout=5, max=100`.
+fn safe_idle_time(headers: &HeaderMap) -> Option<Duration> {
+    let announced = headers.get(const { HeaderName::from_static("keep-alive") })?.to_str().ok()?;
+    let mut parameters = announced.split(',').filter_map(|parameter| parameter.split_once('='));
+    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
+    let idle_time = Duration::from_secs(seconds.trim().parse::<u32>().ok()?.into());
+    Some(idle_time - IDLE_MARGIN.min(idle_time / 2))
+}
+
 type SendError = TrySendError<Request<Full<Bytes>>>;
 
 /// Waits for a response, and reads it to its end.
@@ -158,4 +201,25 @@ async fn read(
     id_from: Option<&IdPlace>,
 ) -> Result<Reply, SendError> {
     Ok(Reply::read(response.await?, id_from).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_given_up_before_its_announced_idle_time_ends() {
+        for (announced, wanted_ms) in [
+            ("timeout=5", Some(4_000)),
+            ("max=100, Timeout = 1", Some(500)),
+            ("timeout=0", Some(0)),
+            ("max=100", None),
+            ("timeout=-1", None),
+            ("timeout=99999999999999999", None),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("keep-alive", HeaderValue::from_static(announced));
+            assert_eq!(safe_idle_time(&headers), wanted_ms.map(Duration::from_millis), "{announced}");
+        }
+    }
 }

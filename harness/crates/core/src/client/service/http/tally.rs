@@ -58,6 +58,10 @@ impl Tally {
         self.bound_phases.insert(phase);
     }
 
+    pub(super) fn note_repeats(&mut self, repeats: u64) {
+        self.figures.repeats += repeats;
+    }
+
     /// Counts a reply, which `lacks_id` if it accepts the request without an id. Returns why the trial must end.
     pub(super) fn note(&mut self, reply: &Reply, lacks_id: bool, now: Nanos) -> Option<Ending> {
         match reply {
