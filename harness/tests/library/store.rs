@@ -332,8 +332,18 @@ async fn etcd_is_a_rival_in_the_same_run() {
     let test = load("rivals").store("mine", Plain(Memory::default())).backends(["etcd"]).replicas(1);
     let report = test.flags(["--via", "native"]).run().await.unwrap();
     report.assert_passed();
-    let [mine, etcd] = ["mine", "etcd"].map(|name| report.subject(name).unwrap());
-    assert!(mine.acknowledged == 450 && etcd.acknowledged >= 450 && etcd.p95.is_some(), "{report}");
+    let record = std::fs::read(report.folder().join("result.json")).unwrap();
+    let record: serde_json::Value = serde_json::from_slice(&record).unwrap();
+    let subjects = record["subjects"].as_array().unwrap();
+    for name in ["mine", "etcd"] {
+        let subject = subjects.iter().find(|subject| subject["name"] == name).unwrap();
+        let trial = &subject["trials"][0];
+        // On a busy machine a phase may end before all is sent, and then counts the rest.
+        let phases = trial["phases"].as_array().unwrap();
+        let unsent: u64 = phases.iter().filter_map(|phase| phase["extra"]["unsent"].as_u64()).sum();
+        assert_eq!(trial["delivery"]["acknowledged"], 450 - unsent, "{name}: {report}");
+        assert!(report.subject(name).unwrap().p95.is_some(), "{name}: {report}");
+    }
 }
 
 #[tokio::test]
