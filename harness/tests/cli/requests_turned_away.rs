@@ -29,7 +29,7 @@ enum Answer {
 }
 
 fn write_frame(socket: &mut TcpStream, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    let length = u32::try_from(payload.len()).expect("it is short").to_be_bytes();
     socket.write_all(&[&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat())
 }
 
@@ -44,7 +44,7 @@ fn serve(mut socket: TcpStream, next_answer: impl Fn() -> Answer) -> io::Result<
         if head[3] != HEADERS {
             continue;
         }
-        let stream = u32::from_be_bytes(head[5..].try_into().unwrap());
+        let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
         match next_answer() {
             Answer::Accept => {
                 write_frame(&mut socket, HEADERS, END_STREAM_AND_HEADERS, stream, &[STATUS_200])?
@@ -68,12 +68,12 @@ struct Loaded {
 
 /// `answer` gets the number of a request as the server counts them, from 1.
 fn load(flags: &str, answer: fn(usize) -> Answer) -> Loaded {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
     let answers = Arc::<Mutex<Vec<Answer>>>::default();
     let log = Arc::clone(&answers);
     let next_answer = move || {
-        let mut log = log.lock().unwrap();
+        let mut log = log.lock().expect("no panic");
         let next = answer(log.len() + 1);
         log.push(next);
         next
@@ -88,7 +88,7 @@ fn load(flags: &str, answer: fn(usize) -> Answer) -> Loaded {
     let line = format!("load --url http://{address}/orders --http2 --method get --duration 1s {flags}");
     assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     let trial = record(dir.path())["subjects"][0]["trials"][0].take();
-    Loaded { trial, page: page(dir.path()), answers: answers.lock().unwrap().clone() }
+    Loaded { trial, page: page(dir.path()), answers: answers.lock().expect("no panic").clone() }
 }
 
 #[test]
