@@ -112,9 +112,7 @@ impl Connector {
             builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         while connection.current_max_send_streams() == 0 {
             if tokio::time::timeout(SETTINGS_PAUSE, &mut connection).await.is_ok() {
-                return Err(io::Error::other(
-                    "the server does not answer in HTTP/2; check the port, `https` and `http2`",
-                ));
+                return Err(io::Error::other("the server does not answer in HTTP/2 (see `http2`)"));
             }
         }
         let streams = connection.current_max_send_streams().min(STREAMS_MAX);
