@@ -90,11 +90,16 @@ pub(crate) struct Liar {
     inner: Null,
     lie: Lie,
     told: Arc<AtomicU64>,
+    /// What a stalling liar did with each message, in their order.
+    pub(crate) answered: Answered,
 }
+
+/// When each message came, and when it was answered.
+type Answered = Arc<std::sync::Mutex<Vec<(clock::Nanos, clock::Nanos)>>>;
 
 impl Liar {
     pub(crate) fn new(lie: Lie) -> Self {
-        Self { inner: Null::default(), lie, told: Arc::default() }
+        Self { inner: Null::default(), lie, answered: Arc::default(), told: Arc::default() }
     }
 
     /// The number of injected faults.
@@ -113,7 +118,7 @@ pub(crate) struct LiarPublisher {
     until_flush: Arc<Mutex<Vec<Token>>>,
     /// Accepted and not yet answered.
     open: Arc<AtomicU64>,
-    answers: Option<std::sync::mpsc::Sender<Token>>,
+    answers: Option<std::sync::mpsc::Sender<(Token, clock::Nanos)>>,
     completions: Arc<dyn Completions>,
 }
 
@@ -137,9 +142,13 @@ impl Queue for Liar {
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<LiarPublisher, QueueError> {
         let open = Arc::new(AtomicU64::new(0));
         let answers = match self.lie {
-            Lie::Stall { period, length } => {
-                Some(stalling(period, length, Arc::clone(&open), Arc::clone(&completions)))
-            }
+            Lie::Stall { period, length } => Some(stalling(
+                period,
+                length,
+                Arc::clone(&open),
+                Arc::clone(&completions),
+                Arc::clone(&self.answered),
+            )),
             _ => None,
         };
         Ok(LiarPublisher {
@@ -214,18 +223,20 @@ fn stalling(
     length: Duration,
     open: Arc<AtomicU64>,
     completions: Arc<dyn Completions>,
-) -> std::sync::mpsc::Sender<Token> {
-    let (sender, receiver) = std::sync::mpsc::channel::<Token>();
+    answered: Answered,
+) -> std::sync::mpsc::Sender<(Token, clock::Nanos)> {
+    let (sender, receiver) = std::sync::mpsc::channel();
     let origin = clock::now();
     let (period, length) = (clock::nanos(period), clock::nanos(length));
     std::thread::spawn(move || {
         clock::minimize_timer_slack();
-        for token in receiver {
+        for (token, came) in receiver {
             let now = clock::now();
             let within = (now - origin) % period;
             if within < length {
                 std::thread::sleep(Duration::from_nanos(length - within));
             }
+            answered.lock().expect("no panic").push((came, clock::now()));
             completions.complete(token, Outcome::Acknowledged);
             open.fetch_sub(1, Ordering::SeqCst);
         }
@@ -366,7 +377,7 @@ impl Publisher for LiarPublisher {
                 self.forward(message).await?;
                 self.open.fetch_add(1, Ordering::SeqCst);
                 let answers = self.answers.as_ref().expect("a stalling liar answers through its thread");
-                return match answers.send(token) {
+                return match answers.send((token, clock::now())) {
                     Ok(()) => Ok(Submitted::Pending),
                     Err(_) => Err(PublishError::Closed),
                 };

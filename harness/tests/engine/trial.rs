@@ -17,6 +17,11 @@ pub(crate) fn trial(lie: Lie, profile: &str) -> (Measurement, u64) {
 
 /// The same. Unless it is `embedded`, the queue passes for a server.
 pub(crate) fn trial_as(lie: Lie, profile: &str, embedded: bool) -> (Measurement, u64) {
+    let liar = Arc::new(Liar::new(lie));
+    (trial_of(&liar, profile, embedded), liar.told())
+}
+
+pub(crate) fn trial_of(liar: &Arc<Liar>, profile: &str, embedded: bool) -> Measurement {
     let profile = Profile::parse(profile, "test").expect("the profile is right");
     let spec = TrialConfig {
         seed: 3,
@@ -26,11 +31,9 @@ pub(crate) fn trial_as(lie: Lie, profile: &str, embedded: bool) -> (Measurement,
         ..TrialConfig::standalone("liar", profile)
     };
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("the plan needs no files"));
-    let liar = Arc::new(Liar::new(lie));
     let mut ignore = |_: Event| {};
-    let outcome = trial::run(&[Arc::clone(&liar)], &plan, &spec, &CancellationToken::new(), &mut ignore)
-        .expect("the liar never fails");
-    (outcome, liar.told())
+    trial::run(&[Arc::clone(liar)], &plan, &spec, &CancellationToken::new(), &mut ignore)
+        .expect("the liar never fails")
 }
 
 /// Runs a trial for each case, all at once. A trial that misses messages spends seconds waiting for them.
