@@ -102,7 +102,7 @@ struct RateTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     series: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    column: Option<String>,
+    column: Option<ColumnName>,
     #[serde(skip_serializing_if = "Option::is_none")]
     values: Option<SeriesValues>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,6 +114,23 @@ struct RateTable {
     /// With `steps`, it is what was read of the series. Reading a profile fills both in anew.
     #[serde(skip_serializing_if = "Option::is_none")]
     real_time: Option<Span>,
+}
+
+/// A column may be named like a status code, which `--set rate.column=200` gives as a number.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged, expecting = "a `column` is a name in quotes")]
+enum ColumnName {
+    Text(String),
+    Number(i64),
+}
+
+impl fmt::Display for ColumnName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => text.fmt(f),
+            Self::Number(number) => number.fmt(f),
+        }
+    }
 }
 
 impl RateTable {
@@ -139,6 +156,7 @@ impl RateTable {
         }
         if is_series {
             let steps = steps.unwrap_or_default();
+            let column = column.map(|name| name.to_string());
             let series =
                 Series { path: series?, column, values, time_format, busiest, scale, steps, real_time };
             Some(RateShape::Series(Box::new(series)))
@@ -204,7 +222,7 @@ impl Serialize for RateShape {
             Self::Steps(steps) => RateTable { steps: written(steps), ..RateTable::default() },
             Self::Series(series) => RateTable {
                 series: Some(series.path),
-                column: series.column,
+                column: series.column.map(ColumnName::Text),
                 values: series.values,
                 time_format: series.time_format,
                 busiest: series.busiest,

@@ -1,24 +1,33 @@
 //! A rate that follows a dashboard's export: `rate = { series = "friday.csv" }`.
 //!
 //! `table` and `json` find the columns of a file, `values` reads the numbers of one, with the help of its `titles`, and `grid`
-//! turns them into one rate for each step. The rates then travel in the profile, so that no trial reads the file.
+//! turns them into one rate for each step. The series of a phase then get one `axis`. The rates travel in the profile, so that
+//! no trial reads the file.
 
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use indexmap::IndexMap;
 
 use crate::units::{Rate, Span};
 use crate::{RunnerFiles, Unreadable};
 
+mod axis;
+mod clock;
 mod column;
 mod grid;
 mod json;
+mod meaning;
+mod query;
 mod table;
 mod titles;
+mod unit;
 mod values;
 
+use axis::Axis;
 use grid::Grid;
+pub use meaning::SeriesValues;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// A phase plays at most so many steps: a week, with one every 30 s. Each is a part of the record.
@@ -47,83 +56,92 @@ pub struct Series {
     pub real_time: Option<Span>,
 }
 
-/// What the numbers of a series are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SeriesValues {
-    /// Messages per second.
-    PerSecond,
-    /// Messages per minute.
-    PerMinute,
-    /// Messages per hour.
-    PerHour,
-    /// The messages from one time to the next.
-    Counts,
-    /// All messages so far, as a counter of Prometheus has them.
-    Counter,
-}
-
-impl SeriesValues {
-    fn words(self) -> &'static str {
-        match self {
-            Self::PerSecond => "messages per second",
-            Self::PerMinute => "messages per minute",
-            Self::PerHour => "messages per hour",
-            Self::Counts => "the count of each step",
-            Self::Counter => "a counter of all messages so far",
-        }
-    }
-}
-
 impl Series {
-    /// Reads the file, and fills in `steps` and `real_time`. Returns what was read, in a few sentences.
-    pub fn read(&mut self) -> Result<String, Unreadable> {
-        let origin = self.path.display().to_string();
-        let text = queuebench_os::text::read_file(&RunnerFiles::locate(&self.path), FILE_BYTES_MAX)
-            .map_err(|error| Unreadable::new(&origin, &error.to_string()))?;
-        self.take_rates(&text).map_err(|reason| Unreadable::new(&origin, &reason))
+    /// Reads the files of the series of one phase, and fills in `steps` and `real_time`. Returns what was read of each, in a
+    /// few sentences.
+    pub fn read_together(all: &mut [&mut Self]) -> Result<Vec<String>, Unreadable> {
+        let Some(first) = all.first() else { return Ok(Vec::new()) };
+        if let Some(other) = all.iter().find(|other| other.busiest != first.busiest) {
+            return Err(
+                other.unreadable("the series of one phase share their time; give each the same `busiest`")
+            );
+        }
+        let mut grids = Vec::new();
+        for series in all.iter() {
+            grids.push(series.read_grid().map_err(|reason| series.unreadable(&reason))?);
+        }
+        bring_files_together(all, &mut grids)?;
+        let axis = Axis::covering(&grids).map_err(|reason| first.unreadable(&reason))?;
+
+        let mut total_per_s = vec![0.0; axis.steps];
+        for (series, grid) in all.iter().zip(&grids) {
+            for (total, per_s) in total_per_s.iter_mut().zip(axis.rates_per_s(grid)) {
+                *total += per_s * series.scale.unwrap_or(1.0);
+            }
+        }
+        let (played, real_time) = axis.busiest(&total_per_s, first.busiest.map(|Span(length)| length));
+        if played.len() > STEPS_MAX {
+            return Err(first.unreadable(&format!(
+                "it has {} steps of {}, and a phase plays at most {STEPS_MAX}; export longer steps, or give `busiest`",
+                played.len(),
+                Span(axis.step)
+            )));
+        }
+
+        let mut summaries = Vec::new();
+        for (series, grid) in all.iter_mut().zip(&grids) {
+            let rates_per_s = &axis.rates_per_s(grid)[played.clone()];
+            series.steps = series.scaled(rates_per_s).map_err(|reason| series.unreadable(&reason))?;
+            series.real_time = Some(Span(real_time));
+            let values = grid.describe(&axis.time_ns(played.clone()));
+            summaries.push(format!("{} {values}", series.summary(grid, Span(real_time))));
+        }
+        Ok(summaries)
     }
 
-    fn take_rates(&mut self, text: &str) -> Result<String, String> {
-        let time_format = self.time_format.as_deref().unwrap_or("auto");
+    fn unreadable(&self, reason: &str) -> Unreadable {
+        Unreadable::new(&self.path.display().to_string(), reason)
+    }
+
+    fn read_grid(&self) -> Result<Grid, String> {
+        let text = queuebench_os::text::read_file(&RunnerFiles::locate(&self.path), FILE_BYTES_MAX)
+            .map_err(|error| error.to_string())?;
         let columns = if text.trim_start().starts_with('{') {
-            json::columns(text)?
+            json::columns(&text)?
         } else {
-            table::columns(text, time_format)?
+            table::columns(&text, self.time_format.as_deref().unwrap_or("auto"))?
         };
         let column = column::choose(columns, self.column.as_deref())?;
         let (kind, numbers) = values::read(&column, self.values)?;
-        let grid = Grid::new(&column, &numbers, kind)?;
+        Grid::new(column, &numbers, kind)
+    }
 
-        let (played, real_time) = grid.busiest(self.busiest.map(|Span(length)| length));
-        if played.len() > STEPS_MAX {
-            return Err(format!(
-                "it has {} steps of {}, and a phase plays at most {STEPS_MAX}; export longer steps, or give `busiest`",
-                played.len(),
-                Span(grid.step)
-            ));
-        }
+    fn scaled(&self, rates_per_s: &[f64]) -> Result<Vec<Rate>, String> {
         let mut steps = Vec::new();
-        for per_s in &grid.rates_per_s[played.clone()] {
+        for per_s in rates_per_s {
             steps.push(rate_of(per_s * self.scale.unwrap_or(1.0))?);
         }
         if steps.iter().all(|rate| rate.get() == 0.0) {
-            return Err("all its values are 0, so nothing would be sent".to_owned());
+            let stretch = if self.busiest.is_some() { " in the busiest stretch" } else { "" };
+            return Err(format!("all its values are 0{stretch}, so nothing would be sent"));
         }
-        self.steps = steps;
-        self.real_time = Some(Span(real_time));
+        Ok(steps)
+    }
 
-        let name = if column.name.is_empty() { String::new() } else { format!(" of {:?}", column.name) };
-        Ok(format!(
-            "its values{name} are {}, one every {}. From {} on, {} of them are played, with a mean of {:.1}/s and a peak of {}/s.{}",
-            kind.words(),
+    fn summary(&self, grid: &Grid, real_time: Span) -> String {
+        let name = &grid.column.name;
+        let of_column = if name.is_empty() { String::new() } else { format!(" of {name:?}") };
+        let rates = || self.steps.iter().map(|rate| rate.get());
+        format!(
+            "{}: its values{of_column} are {}, one every {}. It plays {real_time}, with a low of {}/s, a mean of {:.1}/s and a \
+             peak of {}/s.",
+            self.path.display(),
+            grid.kind.words(),
             Span(grid.step),
-            grid.time_of(played.start, &column),
-            Span(real_time),
+            rates().fold(f64::INFINITY, f64::min),
             self.mean_per_s(),
-            self.steps.iter().map(|rate| rate.get()).fold(0.0, f64::max),
-            grid.note_on_gaps(&played)
-        ))
+            rates().fold(0.0, f64::max),
+        )
     }
 
     /// The mean of its steps.
@@ -146,6 +164,31 @@ impl Series {
             _ => None,
         }
     }
+}
+
+/// Files without a time in common, as of two days, play side by side if they are equally long. Otherwise we cannot know which
+/// of their times belong together.
+fn bring_files_together(all: &[&mut Series], grids: &mut [Grid]) -> Result<(), Unreadable> {
+    let mut times_ns = IndexMap::<&Path, Range<i128>>::new();
+    for (series, grid) in all.iter().zip(&*grids) {
+        let time_ns = times_ns.entry(series.path.as_path()).or_insert(grid.start_ns..grid.end_ns());
+        *time_ns = time_ns.start.min(grid.start_ns)..time_ns.end.max(grid.end_ns());
+    }
+    let first_ns = &times_ns[0];
+    for (series, grid) in all.iter().zip(grids) {
+        let own_ns = &times_ns[series.path.as_path()];
+        if own_ns.start < first_ns.end && first_ns.start < own_ns.end {
+            continue;
+        }
+        if own_ns.end - own_ns.start != first_ns.end - first_ns.start {
+            return Err(series.unreadable(&format!(
+                "the series of one phase share their time, and it has none in common with {}; export both for the same time",
+                all[0].path.display()
+            )));
+        }
+        grid.start_ns += first_ns.start - own_ns.start;
+    }
+    Ok(())
 }
 
 /// Rounds to six digits, which keeps the record short.

@@ -26,6 +26,8 @@ pub(super) struct Times<'a> {
     month_first: Patterns,
     /// Describes the first timestamp, if the format is `auto`.
     form: Option<&'static str>,
+    /// Whether the latest time that was read is known to be the same in every time zone.
+    has_offset: bool,
 }
 
 /// Smaller numbers are read as seconds. Seconds reach this value in the year 5138, and milliseconds reached it in 1973.
@@ -49,12 +51,18 @@ impl<'a> Times<'a> {
             day_first: Patterns::in_order(DateOrder::DayFirst),
             month_first: Patterns::in_order(DateOrder::MonthFirst),
             form: None,
+            has_offset: false,
         }
     }
 
     /// Describes the format of the first timestamp.
     pub(super) fn form(&self) -> &str {
         self.form.unwrap_or(self.format)
+    }
+
+    /// Whether the times are numbers since 1970, or dates of ISO 8601 with their offset. Any others may be local times.
+    pub(super) fn have_offset(&self) -> bool {
+        self.has_offset || self.format.starts_with("unix-") || self.format == "rfc3339"
     }
 
     /// Whether the day or the month comes first, if a date so far has shown it.
@@ -113,6 +121,7 @@ impl<'a> Times<'a> {
         if let Some(number) = decimal(text, unclear).map_err(TimeError::Invalid)? {
             let (form, unit) = unit_by_size(number);
             self.note_form(form);
+            self.has_offset = true;
             return number.times(unit).ok_or_else(out_of_range);
         }
         match Pieces::parse(text) {
@@ -123,6 +132,7 @@ impl<'a> Times<'a> {
 
     fn read_iso_8601(&mut self, pieces: &Pieces<'_>) -> Result<i64, TimeError> {
         let offset = pieces.to_numeric_offset();
+        self.has_offset = offset.is_some();
         self.note_form(match offset {
             Some(_) => "dates with their offset",
             None => "dates without an offset, taken as UTC",

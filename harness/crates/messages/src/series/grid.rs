@@ -4,30 +4,33 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::SeriesValues;
-use super::column::Column;
+use super::column::{Column, Point};
 use crate::units::Span;
 
 /// With its gaps, a series has at most so many steps.
-const STEPS_MAX: u64 = 1_000_000;
+pub(super) const STEPS_MAX: usize = 1_000_000;
 /// A time may be early or late by this share of a step.
 const JITTER: f64 = 0.25;
 /// The same where rows are missing. With more, and with steps below a second, the times of single messages would fit too.
 const JITTER_WITH_GAPS: f64 = 0.05;
 
 pub(super) struct Grid {
+    /// The time of its first value.
+    pub(super) start_ns: i128,
     pub(super) step: Duration,
     pub(super) rates_per_s: Vec<f64>,
-    kind: SeriesValues,
+    pub(super) kind: SeriesValues,
+    pub(super) column: Column,
     /// The steps that have a value, in order, each with the index of its point.
     known: Vec<(usize, usize)>,
 }
 
 impl Grid {
     /// `numbers` has one for each point. The series reaches from its first number to its last.
-    pub(super) fn new(column: &Column, numbers: &[Option<f64>], kind: SeriesValues) -> Result<Self, String> {
+    pub(super) fn new(column: Column, numbers: &[Option<f64>], kind: SeriesValues) -> Result<Self, String> {
         let mut by_time = Vec::from_iter(0..column.points.len());
         by_time.sort_by_key(|index| column.points[*index].time_ns);
-        let (step, places) = steps_of(column, &by_time)?;
+        let (step, places) = steps_of(&column, &by_time)?;
 
         let mut known = Vec::new();
         let mut values = Vec::new();
@@ -37,58 +40,77 @@ impl Grid {
                 values.push(value);
             }
         }
-        let [(first, _), _, ..] = known[..] else {
+        let [(first, first_point), _, ..] = known[..] else {
             return Err("it has fewer than two values; for one rate, write it like \"500/s\"".to_owned());
         };
         for (place, _) in &mut known {
             *place -= first;
         }
         let rates_per_s = rates_per_s(&known, &values, kind, step.as_secs_f64());
-        Ok(Self { step, rates_per_s, kind, known })
+        let start_ns = column.points[first_point].time_ns.into();
+        Ok(Self { start_ns, step, rates_per_s, kind, column, known })
     }
 
-    /// The steps of the stretch of this length with the most messages, and their length. It has whole steps, or is a part
-    /// of one. Without a length, it is all.
-    pub(super) fn busiest(&self, length: Option<Duration>) -> (Range<usize>, Duration) {
-        let rates = &self.rates_per_s;
-        let wanted = length.map_or(u128::MAX, |length| length.as_nanos().div_ceil(self.step.as_nanos()));
-        let count = usize::try_from(wanted).unwrap_or(usize::MAX).min(rates.len());
-        let mut start = 0;
-        // How many more messages a second the stretch has than the best one before it.
-        let mut lead = 0.0;
-        for end in count..rates.len() {
-            lead += rates[end] - rates[end - count];
-            if lead > 1e-9 {
-                (start, lead) = (end + 1 - count, 0.0);
-            }
+    pub(super) fn step_ns(&self) -> i128 {
+        self.step.as_nanos().cast_signed()
+    }
+
+    /// When this step begins.
+    fn time_ns(&self, step: usize) -> i128 {
+        self.start_ns + self.step_ns() * step as i128
+    }
+
+    pub(super) fn end_ns(&self) -> i128 {
+        self.time_ns(self.rates_per_s.len())
+    }
+
+    /// Its steps that lie in this time, wholly or in part.
+    fn steps_in(&self, time_ns: &Range<i128>) -> Range<usize> {
+        let within = |step: i128| usize::try_from(step).unwrap_or(0).min(self.rates_per_s.len());
+        let first = (time_ns.start - self.start_ns).div_euclid(self.step_ns());
+        let last = (time_ns.end - 1 - self.start_ns).div_euclid(self.step_ns());
+        within(first)..within(last + 1)
+    }
+
+    /// The mean rate in this time. Before its first value and after its last, the series has no messages.
+    pub(super) fn mean_per_s(&self, time_ns: &Range<i128>) -> f64 {
+        let mut mean = 0.0;
+        for step in self.steps_in(time_ns) {
+            let shared_ns = self.time_ns(step + 1).min(time_ns.end) - self.time_ns(step).max(time_ns.start);
+            mean += self.rates_per_s[step] * (shared_ns as f64 / (time_ns.end - time_ns.start) as f64);
         }
-        let real_time = match length {
-            Some(length) if length < self.step => length,
-            _ => self.step.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)),
-        };
-        (start..start + count, real_time)
+        mean
     }
 
-    /// The time of the first value at or after a step, as the file has it.
-    pub(super) fn time_of<'c>(&self, step: usize, column: &'c Column) -> &'c str {
-        let next = self.known.iter().find(|(place, _)| *place >= step);
-        next.map_or("", |(_, index)| &column.points[*index].time)
+    /// The points that have a value in this time, in order.
+    fn points_in(&self, time_ns: &Range<i128>) -> impl Iterator<Item = &Point> {
+        let steps = self.steps_in(time_ns);
+        let known = self.known.iter().filter(move |(place, _)| steps.contains(place));
+        known.map(|(_, index)| &self.column.points[*index])
     }
 
-    /// A sentence with a space before it. Empty if each of these steps has a value.
-    pub(super) fn note_on_gaps(&self, steps: &Range<usize>) -> String {
-        let missing = steps.len() - self.known.iter().filter(|(place, _)| steps.contains(place)).count();
-        let treatment = match self.kind {
-            SeriesValues::Counts => "is a step without messages",
-            _ => "is filled in from the values beside it",
+    /// Says which of its values lie in this time, and what became of those that are missing.
+    pub(super) fn describe(&self, time_ns: &Range<i128>) -> String {
+        let points = Vec::from_iter(self.points_in(time_ns));
+        let (Some(first), Some(last)) = (points.first(), points.last()) else {
+            return "It has no value in that time.".to_owned();
         };
-        if missing == 0 {
-            return String::new();
+        let mut text = format!("Those are its values from {} to {}.", first.time, last.time);
+        let steps = self.steps_in(time_ns).len();
+        if points.len() < steps {
+            let treatment = match self.kind {
+                SeriesValues::Counts => "is a step without messages",
+                _ => "is filled in from the values beside it",
+            };
+            let missing = steps - points.len();
+            text += &format!(
+                " A value is missing in {missing} of its {steps} steps, and each such gap {treatment}."
+            );
         }
-        format!(
-            " A value is missing in {missing} of its {} steps, and each such gap {treatment}.",
-            steps.len()
-        )
+        if self.start_ns > time_ns.start || self.end_ns() < time_ns.end {
+            text += " Other series of the phase reach further, and it sends nothing then.";
+        }
+        text
     }
 }
 
@@ -147,9 +169,7 @@ fn steps_of(column: &Column, by_time: &[usize]) -> Result<(Duration, Vec<usize>)
 /// `values` has one for each of the `known` steps.
 fn rates_per_s(known: &[(usize, usize)], values: &[f64], kind: SeriesValues, step_s: f64) -> Vec<f64> {
     let unit_s = match kind {
-        SeriesValues::PerSecond => 1.0,
-        SeriesValues::PerMinute => 60.0,
-        SeriesValues::PerHour => 3_600.0,
+        SeriesValues::Per(length) => length.as_secs_f64(),
         SeriesValues::Counts | SeriesValues::Counter => step_s,
     };
     let mut all = Vec::new();

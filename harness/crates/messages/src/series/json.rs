@@ -24,6 +24,8 @@ struct Export {
     metric_data_results: Option<Vec<MetricData>>,
     /// From `get-metric-statistics`.
     datapoints: Option<Vec<Datapoint>>,
+    /// The metric of the `datapoints`.
+    label: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -66,7 +68,7 @@ pub(super) fn columns(text: &str) -> Result<Vec<Column>, String> {
     } else if let Some(results) = export.metric_data_results {
         results.into_iter().map(of_metric_data).collect()
     } else if let Some(datapoints) = export.datapoints {
-        of_datapoints(datapoints)
+        of_datapoints(datapoints, &export.label.unwrap_or_default())
     } else {
         Err(format!("its JSON has no series; {FORMATS}"))
     }
@@ -110,17 +112,20 @@ fn of_metric_data(MetricData { id, label, timestamps, values }: MetricData) -> R
 }
 
 /// Each statistic, like `Sum`, is a series.
-fn of_datapoints(datapoints: Vec<Datapoint>) -> Result<Vec<Column>, String> {
+fn of_datapoints(datapoints: Vec<Datapoint>, metric: &str) -> Result<Vec<Column>, String> {
     let mut columns = BTreeMap::<String, Column>::new();
     for Datapoint { timestamp, mut statistics } in datapoints {
         let unit = statistics.remove("Unit");
         for (name, value) in statistics {
             let column = columns.entry(name.clone()).or_default();
-            // The unit `Count` does not say whether an average is one of counts.
-            if unit.as_ref().is_some_and(|unit| unit == "Count/Second") && name != "Sum" {
-                column.values = Some(SeriesValues::PerSecond);
+            // A sum of rates is neither a rate nor a count, and an average of counts may be one of anything.
+            match (name.as_str(), unit.as_ref().and_then(Value::as_str)) {
+                ("Average" | "Minimum" | "Maximum", Some("Count/Second")) => {
+                    column.values = Some(SeriesValues::PER_SECOND);
+                }
+                ("Sum", Some("Count")) => column.titles = vec![name.clone(), metric.to_owned()],
+                _ => {}
             }
-            column.titles = vec![name.clone()];
             column.name = name;
             column.points.push(point(timestamp, &value)?);
         }

@@ -1,28 +1,28 @@
 //! Finds the series in a table, as Grafana, Kibana, CloudWatch and spreadsheets save it.
 //!
 //! One column has the times, and any rows above the first time are titles. Each other column is a series. A column of
-//! words names the series of its row.
+//! labels names the series of its row.
+
+use std::collections::HashSet;
 
 use indexmap::IndexMap;
-use jiff::civil::Time;
 
+use super::clock::{self, Clock};
 use super::column::{Column, Point};
 use super::titles;
 use super::values::{is_gap, is_number};
 use crate::patterns::DateOrder;
-use crate::time::{TimeError, Times};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// So many rows decide on the separator and on the column of the times, which is among the first few.
 const HEAD_ROWS: usize = 40;
 const TIME_COLUMNS: usize = 4;
+/// At most so many columns of numbers are labels.
+const LABEL_COLUMNS: usize = 3;
 /// Of all series together.
 const VALUES_MAX: usize = 1_000_000;
-/// The year 2001. A smaller number is a value, unless `time_format` says otherwise.
-const EARLIEST_NS: i64 = 1_000_000_000 * SECOND_NS;
-const TIMES_OF_DAY: [&str; 2] = ["%H:%M", "%H:%M:%S%.f"];
-const SECOND_NS: i64 = 1_000_000_000;
-const DAY_NS: i64 = 86_400 * SECOND_NS;
+/// With those of dates and of quoted numbers. A cell needs memory even if it is empty.
+const SEPARATORS_MAX: usize = 3 * VALUES_MAX;
 
 struct Row {
     line: u64,
@@ -37,7 +37,11 @@ impl Row {
 
 pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, String> {
     let (separator, time_column) = find_layout(text, time_format)?;
-    let mut rows = rows(text, separator).collect::<Result<Vec<_>, _>>()?;
+    let rows_max = VALUES_MAX + HEAD_ROWS;
+    let mut rows = rows(text, separator).take(rows_max + 1).collect::<Result<Vec<_>, _>>()?;
+    if rows.len() > rows_max {
+        return Err(too_many_values());
+    }
     join_dates_and_times(&mut rows, time_column);
     let mut clock = Clock::new(time_format, DateOrder::DayFirst);
     let begins_data = |row: &Row| {
@@ -55,48 +59,87 @@ pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, Stri
     }
 
     let width = head.last().map_or(0, |header| header.cells.len()).max(data[0].cells.len());
-    let has_words = |column: &usize| !is_number(data[0].cell(*column)) && !is_gap(data[0].cell(*column));
-    let (of_words, of_numbers): (Vec<usize>, Vec<usize>) =
-        (0..width).filter(|column| *column != time_column).partition(has_words);
     if data.len().saturating_mul(width - 1) > VALUES_MAX {
-        return Err(format!("it has more than {VALUES_MAX} values; export fewer series, or a shorter time"));
+        return Err(too_many_values());
     }
-    let times_ns = read_times(data, time_column, time_format)?;
+    if let Some(row) = data.iter().find(|row| row.cells.iter().skip(width).any(|cell| !cell.is_empty())) {
+        return Err(format!(
+            "line {}: it has {} cells, and the first row {width}; a number with a comma must stand in quotes",
+            row.line,
+            row.cells.len()
+        ));
+    }
+    let mut of_numbers = Vec::from_iter((0..width).filter(|column| *column != time_column));
+    let of_labels = columns_of_labels(data, time_column, &of_numbers);
+    of_numbers.retain(|column| !of_labels.contains(column));
 
-    let mut columns = IndexMap::<(String, usize), Column>::new();
-    for (row, time_ns) in data.iter().zip(times_ns) {
-        if row.cells.iter().skip(width).any(|cell| !cell.is_empty()) {
-            return Err(format!(
-                "line {}: it has {} cells, and the first row {width}; a number with a comma must stand in quotes",
-                row.line,
-                row.cells.len()
-            ));
-        }
-        let label = Vec::from_iter(of_words.iter().map(|column| row.cell(*column))).join(" ");
-        for &index in &of_numbers {
-            let column = columns.entry((label.clone(), index)).or_insert_with(|| Column {
+    let mut rows_by_label = IndexMap::<String, Vec<usize>>::new();
+    for (index, row) in data.iter().enumerate() {
+        rows_by_label.entry(label(row, &of_labels)).or_default().push(index);
+    }
+    let times = Vec::from_iter(data.iter().map(|row| (row.line, row.cell(time_column))));
+    let times_ns = clock::read_all(&times, &Vec::from_iter(rows_by_label.values()), time_format)?;
+
+    let mut columns = Vec::new();
+    for (label, indices) in &rows_by_label {
+        for &column in &of_numbers {
+            let point = |index: &usize| Point {
+                place: format!("line {}", data[*index].line),
+                time_ns: times_ns[*index],
+                time: data[*index].cell(time_column).to_owned(),
+                value: data[*index].cell(column).to_owned(),
+            };
+            columns.push(Column {
                 may_have_decimal_commas: separator != b',',
-                ..named(&head, time_column, index, &label, of_numbers.len())
-            });
-            column.points.push(Point {
-                place: format!("line {}", row.line),
-                time_ns,
-                time: row.cell(time_column).to_owned(),
-                value: row.cell(index).to_owned(),
+                points: indices.iter().map(point).collect(),
+                ..named(&head, time_column, column, label, of_numbers.len())
             });
         }
     }
     // A spreadsheet may end each row with empty cells.
-    columns.retain(|_, column| {
-        !column.name.is_empty() || column.points.iter().any(|point| !is_gap(&point.value))
-    });
-    Ok(columns.into_values().collect())
+    columns
+        .retain(|column| !column.name.is_empty() || column.points.iter().any(|point| !is_gap(&point.value)));
+    Ok(columns)
+}
+
+fn too_many_values() -> String {
+    format!("it has more than {VALUES_MAX} values; export fewer series, or a shorter time")
+}
+
+fn label(row: &Row, of_labels: &[usize]) -> String {
+    Vec::from_iter(of_labels.iter().map(|column| row.cell(*column))).join(" ")
+}
+
+/// Those of the `candidates` that name the series of a row. Words do. So do numbers like status codes, if they tell apart
+/// the rows that have the same time, and each of them comes again and again.
+fn columns_of_labels(data: &[Row], time_column: usize, candidates: &[usize]) -> Vec<usize> {
+    let has_words = |column: &usize| !is_number(data[0].cell(*column)) && !is_gap(data[0].cell(*column));
+    let (of_words, of_numbers): (Vec<usize>, Vec<usize>) = candidates.iter().copied().partition(has_words);
+    let distinct =
+        |columns: &[usize]| HashSet::<String>::from_iter(data.iter().map(|row| label(row, columns))).len();
+    let tell_rows_apart = |columns: &[usize]| distinct(&[columns, &[time_column]].concat()) == data.len();
+    if of_numbers.len() < 2 || tell_rows_apart(&of_words) {
+        return of_words;
+    }
+    // Labels stand before the values.
+    let mut of_labels = of_words.clone();
+    for column in of_numbers[..of_numbers.len() - 1].iter().take(LABEL_COLUMNS) {
+        of_labels.push(*column);
+        of_labels.sort_unstable();
+        if distinct(&of_labels) * 2 > data.len() {
+            break;
+        }
+        if tell_rows_apart(&of_labels) {
+            return of_labels;
+        }
+    }
+    of_words
 }
 
 /// A spreadsheet may have the time of day in the column after the date.
 fn join_dates_and_times(rows: &mut [Row], date_column: usize) {
     let mut head = rows.iter().take(HEAD_ROWS);
-    if !head.any(|row| time_of_day_ns(row.cell(date_column + 1), &TIMES_OF_DAY).is_some()) {
+    if !head.any(|row| clock::is_time_of_day(row.cell(date_column + 1))) {
         return;
     }
     for row in rows.iter_mut().filter(|row| row.cells.len() > date_column + 1) {
@@ -147,6 +190,9 @@ fn find_layout(text: &str, time_format: &str) -> Result<(u8, usize), String> {
     let mut best = None;
     let mut most = 0;
     for separator in SEPARATORS {
+        if text.bytes().filter(|byte| *byte == separator).count() > SEPARATORS_MAX {
+            return Err(too_many_values());
+        }
         let head =
             Vec::from_iter(rows(text, separator).take(HEAD_ROWS).flatten().filter(|row| row.cells.len() > 1));
         for column in 0..TIME_COLUMNS {
@@ -159,79 +205,4 @@ fn find_layout(text: &str, time_format: &str) -> Result<(u8, usize), String> {
     best.ok_or_else(|| {
         "it has no column of times with numbers beside it. For unusual times, give a `time_format` like \"%d %B %Y %H:%M\"".to_owned()
     })
-}
-
-/// Only the distances between the times count. So where they can be read in several ways, the one that gives the shortest
-/// series is right: `04/12/2026` may have its day or its month first, and times of day may run backwards.
-fn read_times(data: &[Row], column: usize, time_format: &str) -> Result<Vec<i64>, String> {
-    let read = |rows: &mut dyn Iterator<Item = &Row>, order| -> Result<Vec<i64>, String> {
-        let mut clock = Clock::new(time_format, order);
-        rows.map(|row| clock.read(row.cell(column)).map_err(|reason| format!("line {}: {reason}", row.line)))
-            .collect()
-    };
-    let mut backwards = read(&mut data.iter().rev(), DateOrder::DayFirst);
-    if let Ok(times_ns) = &mut backwards {
-        times_ns.reverse();
-    }
-    let readings = [
-        read(&mut data.iter(), DateOrder::DayFirst),
-        read(&mut data.iter(), DateOrder::MonthFirst),
-        backwards,
-    ];
-    let length = |times_ns: &[i64]| Some(times_ns.iter().max()?.abs_diff(*times_ns.iter().min()?));
-    match readings.iter().flatten().min_by_key(|times_ns| length(times_ns)) {
-        Some(times_ns) => Ok(times_ns.clone()),
-        None => readings[0].clone(),
-    }
-}
-
-/// Reads what a trace may have as a time, and also a time of day alone.
-struct Clock<'f> {
-    times: Times<'f>,
-    /// It has no order of day and month until a date shows one.
-    in_any_order: Times<'f>,
-    time_format: &'f str,
-    latest_ns: i64,
-}
-
-impl<'f> Clock<'f> {
-    fn new(time_format: &'f str, order: DateOrder) -> Self {
-        Self {
-            times: Times::new(time_format, Some(order)),
-            in_any_order: Times::new(time_format, None),
-            time_format,
-            latest_ns: 0,
-        }
-    }
-
-    /// In either order of day and month.
-    fn is_time(&mut self, text: &str) -> bool {
-        if self.time_format != "auto" {
-            return self.read(text).is_ok();
-        }
-        let is_date = match self.in_any_order.read(text, false) {
-            Ok(time_ns) => time_ns >= EARLIEST_NS,
-            Err(error) => matches!(error, TimeError::DayOrMonth { .. }),
-        };
-        is_date || time_of_day_ns(text, &TIMES_OF_DAY).is_some()
-    }
-
-    fn read(&mut self, text: &str) -> Result<i64, String> {
-        let reason = match self.times.read(text, false) {
-            Ok(time_ns) => return Ok(time_ns),
-            Err(TimeError::Invalid(reason)) => reason,
-            Err(TimeError::DayOrMonth { .. }) => unreachable!("the order is given"),
-        };
-        let patterns: &[&str] = if self.time_format == "auto" { &TIMES_OF_DAY } else { &[self.time_format] };
-        let within_day_ns = time_of_day_ns(text, patterns).ok_or(reason)?;
-        // A time that is earlier than the one before it lies beyond midnight.
-        let until_next_ns = (within_day_ns - self.latest_ns).rem_euclid(DAY_NS);
-        self.latest_ns = self.latest_ns.saturating_add(until_next_ns);
-        Ok(self.latest_ns)
-    }
-}
-
-fn time_of_day_ns(text: &str, patterns: &[&str]) -> Option<i64> {
-    let time = patterns.iter().find_map(|pattern| Time::strptime(pattern, text).ok())?;
-    time.duration_since(Time::midnight()).as_nanos().try_into().ok()
 }

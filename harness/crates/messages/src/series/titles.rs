@@ -1,85 +1,121 @@
-//! What the titles of a series say about its numbers. Where they leave a doubt, they say nothing, and the user is asked.
+//! What the titles of a series say about its numbers.
+//!
+//! A title says something only if all of it has one of the forms that the manual lists. A part of a title can raise a doubt,
+//! and the user is then asked, but it never decides.
 
 use std::time::Duration;
 
-use queuebench_model::duration;
+use super::unit::Unit;
+use super::{SeriesValues, query};
 
-use super::SeriesValues;
-use super::values::unit_of;
+/// With one of these words, the numbers are no messages, or have a factor.
+const DOUBTS: [&str; 20] = [
+    "000s",
+    "billion",
+    "billions",
+    "bit",
+    "bits",
+    "byte",
+    "bytes",
+    "cumulative",
+    "gb",
+    "hundreds",
+    "k",
+    "kb",
+    "kilo",
+    "mb",
+    "million",
+    "millions",
+    "mio",
+    "thousand",
+    "thousands",
+    "tsd",
+];
+/// CloudWatch's `Sum` of a metric whose name ends so is no count of messages.
+const ENDS_OF_OTHER_METRICS: [&str; 6] = ["PerSec", "PerSecond", "Rate", "Throughput", "Bytes", "Size"];
+/// Kibana's count of documents.
+const COUNTS: [&str; 3] = ["count", "count of records", "doc_count"];
 
-/// With one of these, the numbers are no messages, or have a factor that we do not know.
-const DOUBTS: [&str; 6] = ["*", "byte", "quantile", "thousand", "million", "(k)"];
-
-/// The time in which each number was counted, as in `increase(orders_total[5m])` or `Count per 5 minutes`. It may be
-/// longer than a step.
-pub(super) fn window(titles: &[String]) -> Option<Duration> {
-    let text = titles.join(" ").to_lowercase();
-    if is_in_doubt(&text) {
-        return None;
+/// `None` if no title has a known form, if two disagree, or if one raises a doubt.
+pub(super) fn values(titles: &[String]) -> Option<SeriesValues> {
+    let mut found = None;
+    for title in titles {
+        let values = match query::values(title) {
+            Some(values) => values,
+            None if raises_doubt(title) => return None,
+            None if is_count(title) => SeriesValues::Counts,
+            None if let Some(values) = words_with_unit(title) => values,
+            None => continue,
+        };
+        if found.replace(values).is_some_and(|other| other != values) {
+            return None;
+        }
     }
-    match text.split_once("increase(") {
-        Some((_, query)) => positive(query.split_once('[')?.1.split_once(']')?.0),
-        None => length_after_per(&text).filter(|(_, has_number)| *has_number).map(|(length, _)| length),
-    }
+    let mut words = titles.iter().flat_map(|title| title.split_whitespace());
+    let is_of_other_metric = words.any(|word| ENDS_OF_OTHER_METRICS.iter().any(|end| word.ends_with(end)));
+    if found == Some(SeriesValues::Counts) && is_of_other_metric { None } else { found }
 }
 
-/// The length of a step, from Kibana's `@timestamp per 10 minutes`, or from the period at the end of CloudWatch's full label.
+/// Whether a title has a query's range, like `[5m]`. Its numbers were then counted over that time, and not over a step.
+pub(super) fn have_range(titles: &[String]) -> bool {
+    let after_brackets = titles.iter().flat_map(|title| title.split('[').skip(1));
+    let mut ranges = after_brackets.filter_map(|rest| rest.split([']', ':']).next());
+    ranges.any(|range| range.starts_with('$') || SeriesValues::per(range).is_some())
+}
+
+/// The length of a step, from Kibana's `@timestamp per 10 minutes`, or from the period in CloudWatch's full label.
 pub(super) fn step(title_of_times: &str, titles: &[String]) -> Option<Duration> {
-    let of_kibana = length_after_per(title_of_times).map(|(length, _)| length);
-    let period = |title: &String| positive(&format!("{}s", title.rsplit_once(" Sum ")?.1));
-    of_kibana.or_else(|| titles.iter().find_map(period))
-}
-
-/// Reads `per 10 minutes` or `per hour`. Also returns whether it has a number.
-fn length_after_per(text: &str) -> Option<(Duration, bool)> {
-    let mut words = text.split_once(" per ")?.1.split(' ').peekable();
-    let number = words.next_if(|word| word.parse::<u32>().is_ok());
-    let unit = match words.next()?.trim_end_matches('s') {
-        "second" => "s",
-        "minute" => "m",
-        "hour" => "h",
-        _ => return None,
-    };
-    Some((positive(&format!("{}{unit}", number.unwrap_or("1")))?, number.is_some()))
-}
-
-fn positive(text: &str) -> Option<Duration> {
-    duration::parse(text).ok().filter(|length| !length.is_zero())
-}
-
-/// A query that divides may have any unit.
-fn is_in_doubt(text: &str) -> bool {
-    let is_query = text.contains("rate(") || text.contains("increase(");
-    DOUBTS.iter().any(|doubt| text.contains(doubt)) || is_query && text.contains('/')
-}
-
-pub(super) fn kind(titles: &[String]) -> Option<SeriesValues> {
-    let text = titles.join(" ").to_lowercase();
-    let letters = String::from_iter(text.chars().filter(|sign| sign.is_alphanumeric()));
-    let words = text.split(|sign: char| !sign.is_alphanumeric() && sign != '/');
-    // A path like `/api/s` has no unit.
-    let unit = words.filter(|word| !word.starts_with('/') && *word != "ops").find_map(unit_of);
-    // Kafka's `MessagesInPerSec.Count` is a counter.
-    let may_be_counter = [".count", "_count", "_total"].iter().any(|end| text.ends_with(end));
-    if is_in_doubt(&text) {
-        None
-    } else if titles.iter().any(|title| is_title_of_counts(title)) && !letters.contains("persec") {
-        Some(SeriesValues::Counts)
-    } else if may_be_counter {
-        None
-    } else if text.contains("rate(") || text.contains(":rate") || letters.contains("persec") {
-        Some(SeriesValues::PerSecond)
-    } else if letters.contains("permin") {
-        Some(SeriesValues::PerMinute)
-    } else if letters.contains("perhour") {
-        Some(SeriesValues::PerHour)
-    } else {
-        unit
+    let of_kibana = title_of_times.split_once(" per ").and_then(|(_, length)| per(length));
+    match of_kibana.or_else(|| titles.iter().find_map(|title| period_of_sum(title)))? {
+        SeriesValues::Per(length) => Some(length),
+        _ => None,
     }
+}
+
+fn raises_doubt(title: &str) -> bool {
+    title.to_lowercase().split(|sign: char| !sign.is_alphanumeric()).any(|word| DOUBTS.contains(&word))
 }
 
 /// Kibana's count of documents, or CloudWatch's statistic `Sum`.
-fn is_title_of_counts(title: &str) -> bool {
-    let is_of_kibana = ["count", "count of records", "doc_count"].contains(&title.to_lowercase().as_str());
-    is_of_kibana || title.split([' ', ':']).any(|word| word == "Sum") && !title.starts_with("Sum of")
+fn is_count(title: &str) -> bool {
+    COUNTS.contains(&title.to_lowercase().as_str()) || title == "Sum" || period_of_sum(title).is_some()
+}
+
+/// Reads the end of a label like `AWS/SQS NumberOfMessagesSent Sum 60`.
+fn period_of_sum(title: &str) -> Option<SeriesValues> {
+    let seconds: u32 = title.rsplit_once(" Sum ")?.1.parse().ok()?;
+    SeriesValues::per(&format!("{seconds}s"))
+}
+
+/// Reads `orders/s`, `New orders (req/s)`, `Orders per second` and `Count per 5 minutes`.
+fn words_with_unit(title: &str) -> Option<SeriesValues> {
+    let lowercase = title.to_lowercase();
+    if let Some((words, length)) = lowercase.split_once(" per ") {
+        return if are_plain_words(words) { per(length) } else { None };
+    }
+    let (words, last) = title.rsplit_once(' ').unwrap_or(("", title));
+    let unit = Unit::parse(last.trim_matches(['(', ')', '[', ']']))?;
+    // `ops` may be the name of a team.
+    let is_clear = unit.factor == Some(1.0) && !last.eq_ignore_ascii_case("ops") && !last.starts_with('/');
+    if is_clear && are_plain_words(words) { Some(unit.values) } else { None }
+}
+
+/// A digit, a sign or a single letter may be a factor.
+fn are_plain_words(text: &str) -> bool {
+    let is_of_word = |next: char| next.is_alphabetic() || matches!(next, '-' | '_');
+    text.split_whitespace().all(|word| word.chars().count() > 1 && word.chars().all(is_of_word))
+}
+
+/// Reads `10 minutes` or `hour`.
+fn per(length: &str) -> Option<SeriesValues> {
+    let (number, unit) = length.split_once(' ').unwrap_or(("1", length));
+    let number: u32 = number.parse().ok()?;
+    let unit = match unit.strip_suffix('s').unwrap_or(unit) {
+        "sec" | "second" => "s",
+        "min" | "minute" => "m",
+        "hour" => "h",
+        "day" => "d",
+        _ => return None,
+    };
+    SeriesValues::per(&format!("{number}{unit}"))
 }

@@ -1,22 +1,15 @@
 //! Reads the numbers of a series, like `1.50 K req/s`, and finds out whether they are rates or counts.
 
-use super::column::Column;
+use super::column::{Column, Point};
+use super::meaning::CHOICES;
+use super::unit::Unit;
 use super::{SeriesValues, titles};
 use crate::number::{COMMA, POINT, Style, in_style};
 
 /// What stands in place of a missing value, in lower case.
 const GAPS: [&str; 10] = ["", "-", "–", "null", "(null)", "(empty)", "nan", "undefined", "n/a", "no data"];
-/// Grafana's abbreviations. The longer ones come first.
+/// Grafana's abbreviations, as in `1.50 K req/s`.
 const MAGNITUDES: [(&str, f64); 5] = [("Mil", 1e6), ("Bil", 1e9), ("M", 1e6), ("K", 1e3), ("k", 1e3)];
-/// How the unit of a rate ends, as in `req/s`.
-const UNITS: [(&[&str], SeriesValues); 3] = [
-    (&["/s", "/sec", "/second", "rps", "qps", "tps", "cps", "mps", "ops"], SeriesValues::PerSecond),
-    (&["/m", "/min", "/minute", "rpm", "cpm", "opm"], SeriesValues::PerMinute),
-    (&["/h", "/hr", "/hour"], SeriesValues::PerHour),
-];
-
-const QUESTION: &str = "it does not say whether its numbers are rates or counts. Add `values` to the `rate`: \"per-second\", \
-    \"per-minute\", \"per-hour\", \"counts\" for the messages in each step, or \"counter\" for all messages so far";
 
 pub(super) fn is_gap(cell: &str) -> bool {
     GAPS.contains(&cell.to_lowercase().as_str())
@@ -32,6 +25,8 @@ struct Cell<'t> {
     digits: &'t str,
     magnitude: f64,
     unit: Option<SeriesValues>,
+    /// Its unit, if the first letter of that may or may not be a prefix.
+    unclear_unit: Option<&'t str>,
 }
 
 /// Returns what the numbers are, and one for each point. `given` is the key `values`.
@@ -39,45 +34,87 @@ pub(super) fn read(
     column: &Column,
     given: Option<SeriesValues>,
 ) -> Result<(SeriesValues, Vec<Option<f64>>), String> {
-    let mut cells = Vec::new();
-    let mut unit = None;
-    for point in &column.points {
-        if is_gap(&point.value) {
-            cells.push(None);
-            continue;
-        }
-        let cell = split(&point.value).ok_or_else(|| not_a_number(&point.place, &point.value))?;
-        if cell.unit.is_some() && unit.is_some() && cell.unit != unit {
-            return Err(format!(
-                "{}: {:?} has another unit than the values before it",
-                point.place, point.value
-            ));
-        }
-        unit = unit.or(cell.unit);
-        cells.push(Some(cell));
-    }
-    let named = given.or(column.values).or_else(|| titles::kind(&column.titles));
-    let mut numbers = numbers(column, &cells, named == Some(SeriesValues::Counts))?;
+    let cells = cells(column, given)?;
+    let unit = cells.iter().flatten().find_map(|cell| cell.unit);
+    let titled = column.values.or_else(|| titles::values(&column.titles));
+    let numbers = numbers(column, &cells, given.or(titled) == Some(SeriesValues::Counts))?;
+    let kind = match given {
+        Some(given) => as_given(given, unit, titled, column)?,
+        None => as_stated(unit, titled, &numbers)?,
+    };
+    Ok((kind, numbers))
+}
+
+/// The user's word holds, unless the file contradicts it. `unit` is that of the cells, and `titled` what the titles say.
+fn as_given(
+    given: SeriesValues,
+    unit: Option<SeriesValues>,
+    titled: Option<SeriesValues>,
+    column: &Column,
+) -> Result<SeriesValues, String> {
     if let Some(unit) = unit
-        && let Some(given) = given
         && unit != given
+        && titled != Some(given)
     {
         return Err(format!("its unit says that it has {}; take out `values`", unit.words()));
     }
-    if unit.is_none()
-        && matches!(given, None | Some(SeriesValues::Counts))
-        && let Some(window) = titles::window(&column.titles)
-    {
-        for count in numbers.iter_mut().flatten() {
-            *count /= window.as_secs_f64();
+    match titled {
+        // They are counts, but of a time that may be longer than a step.
+        Some(window @ SeriesValues::Per(_)) if given == SeriesValues::Counts => Ok(window),
+        None if given == SeriesValues::Counts && titles::have_range(&column.titles) => Err(
+            "its title has a range, which may be longer than a step. Say in which time each number was counted, \
+             like `values = \"per-5m\"`"
+                .to_owned(),
+        ),
+        _ => Ok(given),
+    }
+}
+
+/// What the file says by itself, or the question to the user.
+fn as_stated(
+    unit: Option<SeriesValues>,
+    titled: Option<SeriesValues>,
+    numbers: &[Option<f64>],
+) -> Result<SeriesValues, String> {
+    match (unit, titled) {
+        (Some(unit), Some(titled @ SeriesValues::Per(_))) if unit != titled => Err(format!(
+            "its unit says that it has {}, and its title {}. Add `values` to the `rate`: \"{unit}\" or \"{titled}\"",
+            unit.words(),
+            titled.words()
+        )),
+        (Some(unit), _) => Ok(unit),
+        (None, Some(titled)) if is_plausible(titled, numbers) => Ok(titled),
+        _ => Err(format!(
+            "it does not say whether its numbers are rates or counts. Add `values` to the `rate`: {CHOICES}. If they \
+             have a factor, as thousands do, give that as `scale`"
+        )),
+    }
+}
+
+/// Splits the value of each point. All must have the same unit, apart from its prefix.
+fn cells(column: &Column, given: Option<SeriesValues>) -> Result<Vec<Option<Cell<'_>>>, String> {
+    let mut cells = Vec::new();
+    let mut first_unit = None;
+    for Point { place, value, .. } in &column.points {
+        if is_gap(value) {
+            cells.push(None);
+            continue;
         }
-        return Ok((SeriesValues::PerSecond, numbers));
+        let cell = split(value).ok_or_else(|| not_a_number(place, value))?;
+        if let Some(unit) = cell.unit {
+            if cell.unclear_unit.is_some() && given.is_none() {
+                return Err(format!(
+                    "{place}: the unit of {value:?} may begin with a prefix. Add `values = \"{unit}\"` to the `rate`, and \
+                     the factor of any prefix as `scale`"
+                ));
+            }
+            if *first_unit.get_or_insert((unit, cell.unclear_unit)) != (unit, cell.unclear_unit) {
+                return Err(format!("{place}: {value:?} has another unit than the values before it"));
+            }
+        }
+        cells.push(Some(cell));
     }
-    match (unit.or(given), named) {
-        (Some(kind), _) => Ok((kind, numbers)),
-        (None, Some(kind)) if is_plausible(kind, &numbers) => Ok((kind, numbers)),
-        _ => Err(QUESTION.to_owned()),
-    }
+    Ok(cells)
 }
 
 fn not_a_number(place: &str, cell: &str) -> String {
@@ -91,30 +128,21 @@ fn split(cell: &str) -> Option<Cell<'_>> {
     let digits = &cell[..end];
     let mut rest = cell[end..].trim();
     let mut magnitude = 1.0;
-    for (abbreviation, factor) in MAGNITUDES {
-        // `Msg/s` has no magnitude.
-        if let Some(after) = rest.strip_prefix(abbreviation)
-            && !rest.to_lowercase().starts_with("msg")
-            && !rest.to_lowercase().starts_with("message")
-        {
-            (magnitude, rest) = (factor, after.trim());
-            break;
-        }
+    let (first_word, after) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+    if let Some((_, factor)) = MAGNITUDES.into_iter().find(|(abbreviation, _)| *abbreviation == first_word) {
+        magnitude = factor;
+        rest = after.trim();
     }
-    let unit = if rest.is_empty() { None } else { Some(unit_of(rest)?) };
-    Some(Cell { digits, magnitude, unit })
-}
-
-/// `None` for any unit but that of a rate of messages.
-pub(super) fn unit_of(word: &str) -> Option<SeriesValues> {
-    let lowercase = word.to_lowercase();
-    let (ends, kind) = UNITS.into_iter().find(|(ends, _)| ends.iter().any(|end| lowercase.ends_with(end)))?;
-    let counted = ends.iter().find_map(|end| lowercase.strip_suffix(end))?;
-    let is_of_data =
-        counted.ends_with('b') && counted.len() <= 3 || counted.contains("byte") || counted.contains("bit");
-    // `loops` is no unit.
-    let is_whole_word = lowercase.contains('/') || counted.is_empty();
-    if is_whole_word && !is_of_data { Some(kind) } else { None }
+    if rest.is_empty() {
+        return Some(Cell { digits, magnitude, unit: None, unclear_unit: None });
+    }
+    let unit = Unit::parse(rest)?;
+    Some(Cell {
+        digits,
+        magnitude: magnitude * unit.factor.unwrap_or(1.0),
+        unit: Some(unit.values),
+        unclear_unit: if unit.factor.is_none() { Some(rest) } else { None },
+    })
 }
 
 /// All cells of a column have the same decimal mark. Among counts, `1.200` may be a whole number in any table.
@@ -162,13 +190,15 @@ fn number(cell: &Cell<'_>, style: Style) -> Option<f64> {
     if messages >= 0.0 && messages.is_finite() { Some(messages) } else { None }
 }
 
-/// Whether the numbers behave as those of this kind do. A counter seldom falls, and nothing else only creeps up.
+/// Whether the numbers behave as those of this kind do. A counter seldom falls, and counts do not only creep up.
 fn is_plausible(kind: SeriesValues, numbers: &[Option<f64>]) -> bool {
     let known = Vec::from_iter(numbers.iter().flatten());
     let falls = known.array_windows().filter(|[earlier, later]| later < earlier).count();
     match known[..] {
         _ if kind == SeriesValues::Counter => falls <= 1.max(known.len() / 10),
-        [first, _, _, .., last] => falls > 0 || last == first || *last > 1.5 * first,
+        [first, _, _, .., last] if kind == SeriesValues::Counts => {
+            falls > 0 || last == first || *last > 1.5 * first
+        }
         _ => true,
     }
 }

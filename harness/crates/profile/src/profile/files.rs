@@ -7,7 +7,9 @@ use queuebench_messages::units::Size;
 
 use super::error::CachedTrace;
 use super::validate::MAX_PRODUCER_KEYS;
-use super::{Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, subject_table};
+use super::{
+    Keys, Payload, Phase, Profile, ProfileError, RateShape, Recording, RunnerFiles, Series, subject_table,
+};
 
 /// Room for the stamp's header, with its name and framing.
 const STAMP_HEADER_BYTES: usize = 160;
@@ -31,16 +33,19 @@ impl Profile {
         &self,
         say: &mut dyn FnMut(&str),
     ) -> Result<(Size, Option<String>), ProfileError> {
+        if self.among.is_none() {
+            for mut phase in self.phases.clone() {
+                for summary in Series::read_together(&mut phase.all_series_mut())? {
+                    say(&summary);
+                }
+            }
+        }
         if !self.workloads.is_empty() {
             let mut longest = Size(0);
             for own in self.each_workload() {
                 longest = longest.max(own.check_files_verbose(say)?.0);
             }
             return Ok((longest, None));
-        }
-        for series in self.phases.iter().filter_map(Phase::series) {
-            let summary = series.clone().read()?;
-            say(&format!("{}: {summary}", series.path.display()));
         }
         let trace = self.read_trace(say)?;
         if let Some(trace) = &trace {

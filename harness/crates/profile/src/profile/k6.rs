@@ -24,7 +24,7 @@ const SHORTCUTS: [&str; 4] = ["vus", "duration", "iterations", "stages"];
 /// What `k6 inspect --execution-requirements` adds. Both follow from the scenarios.
 const REQUIREMENTS: [&str; 2] = ["totalDuration", "maxVUs"];
 /// Known keys without effect here: they configure the script, HTTP or k6's output.
-const WITHOUT_EFFECT: [&str; 38] = [
+const WITHOUT_EFFECT: [&str; 41] = [
     "batch",
     "batchPerHost",
     "blacklistIPs",
@@ -37,8 +37,10 @@ const WITHOUT_EFFECT: [&str; 38] = [
     "executionSegmentSequence",
     "ext",
     "features",
+    "handleSummaryTimeout",
     "hosts",
     "httpDebug",
+    "httpDebugRedact",
     "insecureSkipTLSVerify",
     "linger",
     "localIPs",
@@ -58,6 +60,7 @@ const WITHOUT_EFFECT: [&str; 38] = [
     "tags",
     "teardownTimeout",
     "throw",
+    "tlsAIAFetch",
     "tlsAuth",
     "tlsCipherSuites",
     "tlsVersion",

@@ -78,6 +78,17 @@ impl Phase {
         if let Some(RateShape::Series(series)) = &self.rate { Some(series) } else { None }
     }
 
+    /// Its series, or those of its workloads.
+    pub(super) fn all_series_mut(&mut self) -> Vec<&mut Series> {
+        let mut all = Vec::new();
+        for rate in self.rate.iter_mut().chain(self.rates.values_mut()) {
+            if let RateShape::Series(series) = rate {
+                all.push(&mut **series);
+            }
+        }
+        all
+    }
+
     /// Whether its length is still unknown, because it follows from a file that has not been read.
     pub(super) fn lacks_duration(&self) -> bool {
         is_not_given(&self.duration)

@@ -10,7 +10,7 @@ use queuebench_messages::clock;
 use queuebench_messages::units::Span;
 
 use super::validate::{self, LONGEST_LOAD, Problem, SHORTEST_PHASE};
-use super::{Arrivals, Payload, Phase, Profile, ProfileError, RateShape, Recording};
+use super::{Arrivals, Payload, Phase, Profile, ProfileError, RateShape, Recording, Series};
 
 impl Profile {
     /// Whether the phase has a rate at which one pass through its file has a known length.
@@ -33,29 +33,44 @@ impl Profile {
     /// # Errors
     /// When a file cannot be read, or a pass through the trace is too short or too long for a phase.
     pub fn take_lengths_from_files(&mut self) -> Result<(), ProfileError> {
-        self.forget_rates_of_series();
+        // The series of several workloads share their time, so they were read before the profile was split.
+        if self.among.is_none() {
+            self.forget_rates_of_series();
+        }
         if validate::first_problem(self).is_some() {
             return Ok(());
         }
-        for (index, phase) in self.phases.iter_mut().enumerate() {
-            let Some(RateShape::Series(series)) = &mut phase.rate else { continue };
-            series.read()?;
-            if let Some(real_time) = series.real_time
-                && phase.lacks_duration()
-            {
-                phase.duration = real_time;
-                self.source.as_long_as_file.push(index);
-            }
+        for index in 0..self.phases.len() {
+            let mut unread = self.phases[index].all_series_mut();
+            unread.retain(|series| series.real_time.is_none());
+            Series::read_together(&mut unread)?;
+            self.take_length_from_series(index)?;
         }
         self.take_lengths_from_trace()
     }
 
+    fn take_length_from_series(&mut self, index: usize) -> Result<(), ProfileError> {
+        let phase = &mut self.phases[index];
+        let Some(real_time) = phase.series().and_then(|series| series.real_time) else { return Ok(()) };
+        if !phase.lacks_duration() {
+            return Ok(());
+        }
+        if real_time.0 > LONGEST_LOAD {
+            let message = format!(
+                "has a series of {real_time}, and a load lasts at most a week; play its peak with a key like \
+                 `busiest = \"1h\"`, or shrink it with the phase's `duration`"
+            );
+            return Err(self.source.error_of(&self.name, &Problem::in_phase(index, "rate", message)));
+        }
+        phase.duration = real_time;
+        self.source.as_long_as_file.push(index);
+        Ok(())
+    }
+
     fn forget_rates_of_series(&mut self) {
-        for phase in &mut self.phases {
-            if let Some(RateShape::Series(series)) = &mut phase.rate {
-                series.steps.clear();
-                series.real_time = None;
-            }
+        for series in self.phases.iter_mut().flat_map(Phase::all_series_mut) {
+            series.steps.clear();
+            series.real_time = None;
         }
     }
 

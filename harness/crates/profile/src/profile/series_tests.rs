@@ -39,6 +39,15 @@ fn each_dashboards_export_gives_the_same_rates() {
         (each_minute("orders", &["600", "1.50 K", "0"]), per_second),
         (each_minute("orders", &["36 K ops/min", "90 K ops/min", "0"]), ""),
         (each_minute("sum(increase(orders_total[5m]))", &["180000", "450000", "0"]), ", values = 'counts'"),
+        (each_minute(r#""increase(requests{handler=""/orders""}[5m])""#, &["180000", "450000", "0"]), ", values = 'counts'"),
+        (each_minute(r#""sum by (a, b) (increase(x_total{c=~""[*]/)""}[5m]))""#, &["180000", "450000", "0"]), ""),
+        (each_minute("sum(rate(latency_seconds_count[$__rate_interval])) by (job)", &["600", "1500", "0"]), ""),
+        (each_minute("round(increase(orders[5m]))", &["180000", "450000", "0"]), ", values = 'per-5m'"),
+        (each_minute("orders", &["600000 mreq/s", "1.5 kreq/s", "0 req/s"]), ""),
+        (each_minute("New orders (req/s)", &["600", "1500", "0"]), ""),
+        (each_minute("mail", &["600 mails/s", "1.5 K mails/s", "0"]), per_second),
+        ("Time,code,Count\n10:00,500,1\n10:01,500,1\n10:00,200,36000\n10:01,200,90000\n10:02,200,0\n".to_owned(), ", column = 200"),
+        ("Time,200,500\n10:00,600,1\n10:01,1500,1\n10:02,0,1\n".to_owned(), ", column = 200, values = 'per-second'"),
         (each_minute("Count per 2 minutes", &["72000", "180000", "0"]), ""),
         ("Date,Time,Count\n2026-12-04,23:59,36000\n2026-12-05,00:00,90000\n2026-12-05,00:01,0\n".to_owned(), ""),
         ("Time,orders/s\n00:01,0\n00:00,1500\n23:59,600\n".to_owned(), ""),
@@ -124,6 +133,36 @@ fn a_file_that_leaves_a_doubt_is_refused_with_the_way_out() {
         (each_minute("rate(orders[5m]) * 60", &["1", "2"]), "", "rates or counts"),
         (each_minute("\"histogram_quantile(0.95, rate(x[5m]))\"", &["1", "2"]), "", "rates or counts"),
         (each_minute("Orders per minute (thousands)", &["1", "2"]), "", "rates or counts"),
+        (each_minute("orders (k req/s)", &["1", "2"]), "", "rates or counts"),
+        (each_minute("kreq/s", &["1", "2"]), "", "rates or counts"),
+        (each_minute("Cumulative Sum", &["60", "120", "180"]), "", "rates or counts"),
+        (each_minute(r#""{job=""scraper-secondary""}""#, &["1", "2"]), "", "rates or counts"),
+        (each_minute("rate(errors[5m]) / rate(orders[5m])", &["1", "2"]), "", "rates or counts"),
+        (each_minute("rate(sent_bytes_total[5m])", &["1", "2"]), "", "rates or counts"),
+        (each_minute("AWS/Kafka MessagesInPerSec Sum 60", &["1", "2"]), "", "rates or counts"),
+        (format!("in thousands,\n{}", each_minute("orders/s", &["1", "2"])), "", "rates or counts"),
+        (each_minute("round(increase(orders[5m]))", &["1", "2"]), ", values = 'counts'", "`values = \"per-5m\"`"),
+        (each_minute("increase(orders[$__range])", &["1", "2"]), ", values = 'counts'", "`values = \"per-5m\"`"),
+        (each_minute("increase(orders[5m])", &["1 req/s", "2 req/s"]), "", "\"per-second\" or \"per-5m\""),
+        (each_minute("orders", &["800 morders/s", "2 orders/s"]), "", "may begin with a prefix"),
+        (each_minute("orders", &["800 morders/s", "2 orders/s"]), ", values = 'per-second'", "has another unit"),
+        (
+            r#"{"Datapoints":[{"Timestamp":"2026-12-04T10:01:00Z","Sum":1500,"Unit":"Count/Second"},
+                {"Timestamp":"2026-12-04T10:02:00Z","Sum":1500,"Unit":"Count/Second"}]}"#.to_owned(),
+            "",
+            "rates or counts",
+        ),
+        (
+            "Time,Count\n10:00,1\n11:00,1\n12:00,1\n10:00,2\n11:00,2\n12:00,2\n".to_owned(),
+            "",
+            "line 5: its time may begin another day, or another series",
+        ),
+        (
+            "Time,orders/s\n2026-12-01,1\n2026-12-08,2\n".to_owned(),
+            "",
+            "a load lasts at most a week; play its peak with a key like `busiest",
+        ),
+        (",".repeat(4_000_000), "", "more than 1000000 values"),
         (each_minute("MessagesInPerSec.Count", &["0", "60"]), "", "rates or counts"),
         (each_minute("Count", &["9060", "9120", "9180", "9240"]), "", "rates or counts"),
         (
@@ -186,4 +225,84 @@ fn a_file_that_leaves_a_doubt_is_refused_with_the_way_out() {
     }
     let error = load(two, ", column = 'orders'", "duration = '3m'").unwrap_err();
     assert!(error.contains("has a series of 2m, and the phase lasts 3m"), "{error}");
+}
+
+#[test]
+fn a_change_of_the_clocks_leaves_the_steps_equally_long() {
+    let export = |day: &str, times: &[&str]| {
+        let rows = times.iter().zip(1..).map(|(time, value)| format!("{day}{time},{value}\n"));
+        format!("Time,orders/s\n{}", String::from_iter(rows))
+    };
+    for (day, times, length) in [
+        ("2026-03-", ["28 23:00", "29 01:00", "29 04:00", "29 06:00", "29 08:00"], "10h"),
+        ("2026-03-29 ", ["01:00", "01:30", "03:00", "03:30", "04:00"], "150m"),
+        ("2026-10-25 ", ["02:00", "02:30", "02:00", "02:30", "03:00"], "150m"),
+    ] {
+        assert_eq!(
+            played(export(day, &times), ""),
+            (vec![1.0, 2.0, 3.0, 4.0, 5.0], length.to_owned()),
+            "{times:?}"
+        );
+    }
+    // On another day, and in UTC, an hour is missing.
+    let on_monday = export("2026-03-30 ", &["01:00", "01:30", "03:00", "03:30", "04:00"]);
+    let in_utc = export("2026-03-29T", &["01:00Z", "01:30Z", "03:00Z", "03:30Z", "04:00Z"]);
+    assert_eq!([played(on_monday, "").1, played(in_utc, "").1], ["210m", "210m"]);
+}
+
+/// The rates of the workloads `a` and `b`, which play these columns or files. Each of the `keys` follows `series =`.
+fn played_together(files: &[(&str, &str)], keys: [&str; 2]) -> Result<Vec<Vec<f64>>, String> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        fs::write(folder.path().join(name), text).unwrap();
+    }
+    let [a, b] = keys;
+    let text = format!(
+        "name = 'p'\nworkloads.a.payload = '64B'\nworkloads.b.payload = '64B'\n[[phase]]\nname = 'day'\nmodel = 'open'\n\
+         duration = '1m'\nrates = {{ a = {{ series = {a} }}, b = {{ series = {b} }} }}"
+    );
+    let path = folder.path().join("p.toml");
+    fs::write(&path, text).unwrap();
+    let profile = Profile::load(path.to_str().unwrap(), |_| ()).map_err(|error| error.to_string())?;
+    let mut each = Vec::new();
+    for mut own in profile.each_workload() {
+        own.take_lengths_from_files().unwrap();
+        each.push(own.phases[0].series().unwrap().steps.iter().map(|rate| rate.get()).collect());
+    }
+    Ok(each)
+}
+
+#[test]
+fn the_series_of_a_phase_share_their_time() {
+    let files = [
+        ("wide.csv", "Time,early/s,late/s\n10:00,9,\n10:01,1,\n10:02,1,7\n10:03,1,7\n"),
+        (
+            "long.csv",
+            "Time,kind,req/s\n23:59,early,9\n00:00,early,1\n00:01,early,1\n00:00,late,7\n00:01,late,7\n",
+        ),
+        ("coarse.csv", "Time,req/s\n10:02,4\n10:04,6\n"),
+        ("another-day.csv", "Time,req/s\n2026-12-04 08:00,4\n2026-12-04 08:02,6\n"),
+    ];
+    let early = "'wide.csv', column = 'early'";
+    let busiest =
+        ["'wide.csv', column = 'early', busiest = '2m'", "'wide.csv', column = 'late', busiest = '2m'"];
+    for (keys, wanted) in [
+        ([early, "'wide.csv', column = 'late'"], [&[9.0, 1.0, 1.0, 1.0][..], &[0.0, 0.0, 7.0, 7.0]]),
+        (
+            ["'long.csv', column = 'early'", "'long.csv', column = 'late'"],
+            [&[9.0, 1.0, 1.0], &[0.0, 7.0, 7.0]],
+        ),
+        (busiest, [&[1.0, 1.0], &[7.0, 7.0]]),
+        ([early, "'coarse.csv'"], [&[9.0, 1.0, 1.0, 1.0, 0.0, 0.0], &[0.0, 0.0, 4.0, 4.0, 6.0, 6.0]]),
+        ([early, "'another-day.csv'"], [&[9.0, 1.0, 1.0, 1.0], &[4.0, 4.0, 6.0, 6.0]]),
+    ] {
+        assert_eq!(played_together(&files, keys).unwrap(), wanted, "{keys:?}");
+    }
+    for (keys, wanted) in [
+        ([early, busiest[1]], "give each the same `busiest`"),
+        (["'wide.csv', column = 'late'", "'another-day.csv'"], "it has none in common with"),
+    ] {
+        let error = played_together(&files, keys).unwrap_err();
+        assert!(error.contains(wanted), "{error}");
+    }
 }

@@ -10,7 +10,7 @@ use crate::profile::{ProfileError, Share};
 
 pub(super) const KEY: &str = "messageSizeDistribution";
 
-/// Returns each size with its share, or `None` without the key. As in OMB, a range stands for its middle. One that is
+/// Returns each size with its share, or `None` without the key. As in OMB, a range stands for its top. One that is
 /// too small for a stamp gets the stamp's size.
 pub(super) fn read(workload: &Mapping<'_>) -> Result<Option<BTreeMap<Size, Share>>, ProfileError> {
     let Some(weights) = weights(workload)? else { return Ok(None) };
@@ -33,12 +33,12 @@ pub(super) fn difference(workload: &Mapping<'_>) -> Result<Option<String>, Profi
         .then(|| format!("the smallest messages of `{KEY}` have {} B, to hold a stamp", envelope::LEN)))
 }
 
-/// Returns the middle of each range with its weight, without the weights of 0.
+/// Returns the top of each range with its weight, without the weights of 0.
 fn weights(workload: &Mapping<'_>) -> Result<Option<Vec<(u64, u64)>>, ProfileError> {
     let Some(table) = workload.table(KEY)? else { return Ok(None) };
     let mut weights = Vec::new();
     for range in table.keys() {
-        let Some(bytes) = middle_of(range) else {
+        let Some(bytes) = top_of(range) else {
             return Err(table.about(range, "must be a range of sizes, like 0-256 or 1KB-4KB"));
         };
         if let Some(weight @ 1..) = table.number(range)? {
@@ -48,11 +48,11 @@ fn weights(workload: &Mapping<'_>) -> Result<Option<Vec<(u64, u64)>>, ProfileErr
     Ok(Some(weights))
 }
 
-fn middle_of(range: &str) -> Option<u64> {
+fn top_of(range: &str) -> Option<u64> {
     let (from, to) = range.split_once('-')?;
     let from = bytes_of(from)?;
     let to = bytes_of(to)?;
-    (from <= to).then(|| from.midpoint(to))
+    if from <= to { Some(to) } else { None }
 }
 
 /// Reads a size as OMB does: a `KB` has 1,024 bytes.

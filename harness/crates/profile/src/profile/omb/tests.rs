@@ -42,8 +42,8 @@ fn a_workload_becomes_an_equivalent_profile() {
 }
 
 #[test]
-fn each_range_of_a_distribution_becomes_its_middle() {
-    let ranges = "messageSizeDistribution: { 0-64: 1, 0-256: 5, 1KB-3KB: 1, 2048-2048: 1, 1MB-2MB: 0 }";
+fn each_range_of_a_distribution_becomes_its_top() {
+    let ranges = "messageSizeDistribution: { 0-32: 1, 0-128: 5, 1KB-2KB: 1, 2048-2048: 1, 1MB-2MB: 0 }";
     let Import { profile, remarks } = imported(&ORDERS.replace("messageSize: 512", ranges));
     let Some(Payload::Mixed(mix)) = &profile.workload.payload else { panic!("{profile:?}") };
     let part = |bytes, share| (Payload::Random { size: Size(bytes), random_ratio: 0.4 }, share);
