@@ -14,7 +14,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use rustix::termios::{LocalModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
 
 use super::{PROGRAM, text, with_profile};
 
@@ -68,6 +68,7 @@ impl Terminal {
         shell.args(["-mc", script, PROGRAM]).current_dir(dir).env_remove("QUEUEBENCH_REQUIRE");
         shell.env("TERM", kind).stdin(theirs()).stdout(theirs()).stderr(theirs());
         set_size(&ours, COLUMNS);
+        keep_output_at_signals(&ours);
         let controlling = theirs();
         let take_terminal = move || {
             setsid()?;
@@ -159,8 +160,12 @@ impl Terminal {
     #[track_caller]
     fn assert_is_given_back(&self) {
         let screen = self.text();
-        assert!(!screen.contains(" left · ") && !screen.contains("backlog"), "{screen}");
-        assert!(self.echoes(), "{screen}");
+        // A summary may speak of a backlog too.
+        let is_heading = |line: &&str| line.split_whitespace().take(2).eq(["system", "now"]);
+        let progress =
+            Vec::from_iter(screen.lines().filter(|line| line.contains(" left · ") || is_heading(line)));
+        assert!(progress.is_empty(), "{progress:?} is left on:\n{screen}");
+        assert!(self.echoes(), "echo is off on:\n{screen}");
     }
 }
 
@@ -174,6 +179,13 @@ impl Drop for Terminal {
 
 fn cells(count: u16) -> std::num::NonZeroU16 {
     count.try_into().expect("a terminal has a size")
+}
+
+/// At Ctrl-C and Ctrl-Z, the kernel would drop what a slow test has not read yet, which may be half a frame.
+fn keep_output_at_signals(terminal: impl AsFd) {
+    let mut modes = tcgetattr(&terminal).expect("it has modes");
+    modes.local_modes.insert(LocalModes::NOFLSH);
+    tcsetattr(&terminal, OptionalActions::Now, &modes).expect("it takes them");
 }
 
 fn set_size(terminal: impl AsFd, columns: u16) {
