@@ -67,11 +67,14 @@ fn a_native_server_dies_with_a_killed_parent_and_its_files_are_swept() {
                 .await;
         }
         assert!(directory.exists(), "another process swept the directory");
+        // A sweep also removes the containers of killed runs, and other tests share the engine.
+        let is_of_this_run = |what: &String| what.ends_with(" of run killed");
         let swept = sweep(&cache.path().join("queuebench")).await;
-        assert!(swept.iter().any(|what| what.contains("killed")), "{swept:?}");
+        assert!(swept.iter().any(is_of_this_run), "{swept:?}");
         assert!(!directory.exists());
         until("no process is left", async || !pids.iter().any(|&pid| common::is_alive(pid))).await;
-        assert!(sweep(&cache.path().join("queuebench")).await.is_empty());
+        let swept_again = sweep(&cache.path().join("queuebench")).await;
+        assert!(!swept_again.iter().any(is_of_this_run), "{swept_again:?}");
     });
 }
 
