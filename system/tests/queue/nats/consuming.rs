@@ -142,6 +142,7 @@ async fn a_cancelled_batch_is_returned_by_the_next_call() {
     let queue = SingleQueue::from(Nats::open(server.config("BATCH")).await.unwrap());
     let mut subscriber = queue.subscriber(options(10)).await.unwrap();
     subscriber.recv().await.unwrap().ack().await.unwrap();
+    all_sent(&queue).await;
     // Deletes the consumer and leaves the stream; the subscriber hears of it right behind the second message.
     queue.remove().await.unwrap();
     all_arrived(&queue).await;
