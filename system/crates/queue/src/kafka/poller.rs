@@ -426,18 +426,13 @@ mod tests {
             shared.assigned.load(SeqCst)
         });
 
-        // Revoke partition 1 while commits fail, as the rebalance callback would.
+        // Revoke partition 1 between the fetch and a commit that fails, as the rebalance callback would.
         poller.fetched = vec![fetched(0), fetched(1)];
+        shared.tracker.lock().revoke(1);
+        shared.revocations.fetch_add(1, SeqCst);
         let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_COMMIT_OFFSET_SIZE;
         broker.refuse(RDKafkaApiKey::OffsetCommit, &[refusal; 40]);
-        let revoking = std::thread::spawn(move || {
-            // Aim for the time when commits fail. The result is the same whenever the revocation happens.
-            std::thread::sleep(Duration::from_millis(100));
-            shared.tracker.lock().revoke(1);
-            shared.revocations.fetch_add(1, SeqCst);
-        });
         assert!(poller.commit_before_delivery());
-        revoking.join().unwrap();
         let kept: Vec<_> = poller.fetched.iter().map(|fetched| fetched.partition).collect();
         assert_eq!(kept, [0]);
         assert_eq!(mock::committed(&config, "g"), Some(5));
