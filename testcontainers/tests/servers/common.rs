@@ -172,11 +172,12 @@ pub(crate) async fn nats_program() -> std::path::PathBuf {
     program
 }
 
-/// An executable shell script.
+/// An executable shell script. A shell writes it: a child that another test forks would inherit a file that is open here,
+/// and Linux runs no file that is open for writing.
 pub(crate) fn script(path: &std::path::Path, text: &str) {
-    use std::os::unix::fs::OpenOptionsExt;
-    let file = std::fs::OpenOptions::new().create(true).write(true).truncate(true).mode(0o755).open(path);
-    std::io::Write::write_all(&mut file.unwrap(), format!("#!/bin/sh\n{text}\n").as_bytes()).unwrap();
+    let mut shell = std::process::Command::new("/bin/sh");
+    shell.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$2" >"$1" && chmod 755 "$1""#, "sh"]).arg(path).arg(text);
+    assert!(shell.status().unwrap().success());
 }
 
 /// Set in a process that [`again`] started.
