@@ -290,6 +290,8 @@ async fn forward(
 mod tests {
     use std::time::Duration;
 
+    use queuebench_waiting::until;
+
     use super::*;
 
     /// An echo server, and a proxy to it for a "member" that is this process.
@@ -326,6 +328,8 @@ mod tests {
         link.cut().await;
         let silent = tokio::time::timeout(Duration::from_millis(100), echo(&mut stream)).await;
         assert!(silent.is_err(), "{silent:?}");
+        let is_hit = async || link.links.state.faults.borrow()[0].was_hit.load(Relaxed);
+        until("the byte has reached the cut", is_hit).await;
         link.heal();
         assert!(echo(&mut stream).await.is_err(), "what was sent into the cut is gone");
         echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();
