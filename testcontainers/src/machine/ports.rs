@@ -80,7 +80,8 @@ mod tests {
         assert!(Port::claim(port.number()).is_none());
         let number = port.number();
         drop(port);
-        assert!(Port::claim(number).is_some());
+        // A child that another test forks holds the listener of `is_free` until it executes.
+        queuebench_waiting::block_until("the port can be claimed again", || Port::claim(number).is_some());
     }
 
     #[test]
