@@ -62,7 +62,7 @@ async fn a_data_directory_that_was_given_is_kept_and_used_again() {
     assert_eq!(common::read(&nats).await, ["before"]);
     nats.stop(DEADLINE).await.unwrap();
     let log = std::fs::read_to_string(logs.path().join("kept-one.log")).unwrap();
-    assert_eq!(log.matches("Server is ready").count(), 2, "{log}");
+    assert_eq!(log.matches("Listening for client connections").count(), 2, "{log}");
 }
 
 #[tokio::test]
