@@ -12,8 +12,9 @@ fn two_named_runs_are_compared_in_every_output() {
     let is_compared = |said: &str| said.lines().any(|line| line.contains("  pr-12  change"));
     assert_fails(&measure(&["--name", "a\nb"]), 2, "control character");
     assert_exit(&measure(&["--name", "main", "--out", "old"]), 0);
-    let later =
-        measure(&["--name", "pr-12", "--baseline", "old/latest", "--gate", "*.*.p95 < 100000x baseline"]);
+    // A stall can leave the short closed phase without a message, and so without a p95.
+    let gate = "*.steady.p95 < 100000x baseline";
+    let later = measure(&["--name", "pr-12", "--baseline", "old/latest", "--gate", gate]);
     assert_exit(&later, 0);
     assert!(is_compared(&text(&later.stdout)), "{}", text(&later.stdout));
     assert_eq!(record(dir.path())["profile"]["run_name"], "pr-12");
