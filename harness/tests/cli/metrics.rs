@@ -123,8 +123,13 @@ fn begin(dir: &Path, flags: &str) -> Child {
 
 #[test]
 fn the_counters_of_a_sweep_end_at_the_sums_of_its_records() {
-    // The smaller queue rejects much of the closed phase, in which nobody reads.
-    let dir = with_profile(&format!("{QUICK}consumers = 'paused'\n[subjects.memory]\nfull = 'reject'"));
+    // Nobody reads from the closed phase on. A stall can leave that one without a message, but the smaller queue rejects
+    // most of the next at any speed.
+    let dir = with_profile(&format!(
+        "{QUICK}consumers = 'paused'\n\
+         [[phase]]\nname = 'fill'\nmodel = 'open'\nrate = '1k/s'\nduration = '100ms'\nconsumers = 'paused'\n\
+         [subjects.memory]\nfull = 'reject'"
+    ));
     let (run, last) = scrape_until_end(begin(dir.path(), "--trials 1 --sweep capacity=10,5000"));
     assert_exit(&run, 0);
     let point = |number| {
@@ -133,7 +138,7 @@ fn the_counters_of_a_sweep_end_at_the_sums_of_its_records() {
     };
     assert_sums_up(&last, &[point(1), point(2)]);
     assert!(
-        last[r#"queuebench_failed_messages_total{subject="memory",phase="burst",outcome="rejected"}"#] > 0.0
+        last[r#"queuebench_failed_messages_total{subject="memory",phase="fill",outcome="rejected"}"#] > 0.0
     );
 }
 
