@@ -7,6 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
+use queuebench_testcontainers::Port;
 use queuebench_waiting::{DEADLINE, block_until};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -174,7 +175,7 @@ fn an_address_that_cannot_be_used_is_refused_before_anything_starts() {
 
 struct Prometheus {
     process: Child,
-    address: String,
+    port: Port,
 }
 
 impl Prometheus {
@@ -183,8 +184,8 @@ impl Prometheus {
             "{{ job_name: queuebench, scrape_interval: 500ms, static_configs: [{{ targets: ['{target}'] }}] }}"
         );
         fs::write(dir.join("prometheus.yml"), format!("scrape_configs: [{job}]")).expect("it is written");
-        let address =
-            TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").to_string();
+        let port = Port::free().expect("a port");
+        let address = format!("127.0.0.1:{}", port.number());
         let mut command = Command::new("prometheus");
         command.args([
             "--config.file=prometheus.yml",
@@ -194,12 +195,12 @@ impl Prometheus {
         ]);
         Self {
             process: command.current_dir(dir).stderr(Stdio::null()).spawn().expect("Prometheus starts"),
-            address,
+            port,
         }
     }
 
     fn ask(&self, query: &str) -> Option<f64> {
-        let server = format!("http://{}", self.address);
+        let server = format!("http://127.0.0.1:{}", self.port.number());
         let mut promtool = Command::new("promtool");
         let answer =
             promtool.args(["query", "instant", "--format=json", &server, query]).output().expect("it starts");
@@ -217,7 +218,9 @@ impl Drop for Prometheus {
 #[ignore = "needs Prometheus"]
 fn prometheus_gets_the_last_counts_and_the_p95() {
     let dir = with_profile(&QUICK.replace("300ms", "1s"));
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).unwrap().to_string();
+    // The kernel may give a port that it chose to another test, while Prometheus starts.
+    let port = Port::free().unwrap();
+    let address = format!("127.0.0.1:{}", port.number());
     let prometheus = Prometheus::start(dir.path(), &address);
     block_until("Prometheus scrapes", || prometheus.ask("up").is_some());
     let flags = ["--trials", "1", "--metrics", &address];
