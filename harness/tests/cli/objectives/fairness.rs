@@ -28,6 +28,11 @@ fn each_subject_has_its_own_ids_changed_defaults_and_cost() {
     ] {
         assert!(page.contains(wanted), "{wanted}");
     }
-    let bytes = |at: usize| record["subjects"][at]["trials"][0]["resources"]["network_bytes"].as_u64();
+    let resources = |at: usize| &record["subjects"][at]["trials"][0]["resources"];
+    for at in 0..2 {
+        assert!(resources(at)["network_bytes"].as_u64() > Some(0), "{}", resources(at));
+    }
+    // The shard counts from before its first message. The first sample of the server may come late.
+    let bytes = |at: usize| resources(at)["harness"]["network_bytes"].as_u64();
     assert!(bytes(0) > bytes(1).map(|plain| plain + 200 * 36), "ids are sent: {:?}", [0, 1].map(bytes));
 }
