@@ -52,7 +52,8 @@ fn a_fault_that_no_subject_can_get_is_refused() {
 fn a_fault_that_begins_after_the_load_proves_nothing() {
     // The second waits until the server is back from the first.
     let kills = "{ at = '1s', kind = 'kill', duration = '997ms' }, { at = '1998ms', kind = 'kill', duration = '1ms' }";
-    let dir = load(kills, 5, 2, "[subjects.redis]");
+    // A message that goes out late prolongs the load, so the last one is due a second before the end.
+    let dir = load(kills, 1, 2, "[subjects.redis]");
     let run = queuebench(dir.path(), &words(RUN));
     assert_exit(&run, 1);
     let answer = words(&text(&run.stdout)).join(" ");
