@@ -21,15 +21,16 @@ fn a_run_is_checked_against_its_gates_and_a_baseline() {
     let id = first["id"].as_str().expect("an id").to_owned();
 
     let baseline = format!("reports/runs/{id}");
-    let wanted = "memory.steady.throughput_per_s > 1000x baseline";
+    // A stall can make the throughput of a short phase 0, but its messages still get a latency.
+    let wanted = "memory.steady.response_p95_us < 0.000001x baseline";
     assert_fails(&run(&["--baseline", &baseline, "--gate", wanted]), 3, "✗");
     assert_eq!(record(dir.path())["verdicts"]["gate"], "failed");
-    assert!(page(dir.path()).contains("1000x baseline"), "the report shows the gate");
+    assert!(page(dir.path()).contains("0.000001x baseline"), "the report shows the gate");
 
     let mut other_load = first;
     other_load["profile"]["workload"]["payload"] = "1KiB".into();
     std::fs::write(dir.path().join(&baseline).join("result.json"), other_load.to_string()).expect("written");
-    let against = ["--baseline", &baseline, "--gate", "memory.steady.throughput_per_s > 0.001x baseline"];
+    let against = ["--baseline", &baseline, "--gate", "memory.steady.response_p95_us < 100000x baseline"];
     assert_fails(&run(&against), 2, "--any-baseline");
     assert_exit(&run(&[&against[..], &["--any-baseline"]].concat()), 0);
 }
