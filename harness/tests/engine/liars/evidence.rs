@@ -66,8 +66,10 @@ fn with_failing_consumers(lie: Lie, rest: &str) -> Trial {
 #[test]
 fn a_trial_whose_late_consumers_are_refused_keeps_its_figures() {
     let jobs = "[consumer]\nwork = '1ms'";
-    let drain = "[[phase]]\nname = 'drain'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'";
-    for (rest, sent) in [("", 100), (jobs, 100), (drain, 110)] {
+    // A backlog of up to 100 messages counts as drained at once, so the phase `more` adds ten.
+    let drain = "[[phase]]\nname = 'more'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'\nconsumers = 'absent'\n\
+        [[phase]]\nname = 'drain'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'";
+    for (rest, sent) in [("", 100), (jobs, 100), (drain, 120)] {
         let lie = Lie::RefuseConsumers { attempts: u64::MAX };
         let trial = with_failing_consumers(lie, &format!("consumers = 'absent'\n{rest}"));
         assert_not_verified(&trial, sent, "could not be read at the end: liar: no leader yet");
