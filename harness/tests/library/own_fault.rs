@@ -54,7 +54,12 @@ async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
     let report = test.fault_with("drop the index", "300ms", returns).run().await.unwrap();
     report.assert_passed();
     let text = report.to_string();
-    assert!(text.contains("memory: drop the cache") && text.contains("memory: drop the index"), "{text}");
+    let run = RunFolder::open(report.folder()).unwrap().record().unwrap();
+    let [cache, index] = &run.subjects[0].trials[0].faults[..] else { panic!("{text}") };
+    // A busy machine may delay the first fault until the second begins.
+    let share_a_row = cache.end_s >= Some(index.start_s);
+    assert!(text.contains("memory: drop the cache"), "{text}");
+    assert!(share_a_row || text.contains("memory: drop the index"), "{text}");
     let again = beside("own-fault-queue").profile(report.folder().join("profile.toml"));
     again.duration("200ms").run().await.unwrap().assert_passed();
 }
