@@ -75,12 +75,13 @@ async fn a_report_has_typed_figures_and_serves_as_a_baseline() {
     assert_eq!(page.contains("unoptimised build"), cfg!(debug_assertions));
 
     let (test, _folder) = short("figures", PAYLOAD);
-    let gate = "memory.steady.throughput_per_s > 100x baseline";
+    // A throughput would not do: a pause as long as the phase leaves a baseline of zero, which any run beats.
+    let gate = "memory.steady.response_p50_us <= 0.0000001x baseline";
     let report = test.baseline(report.folder()).flags(["--any-baseline"]).gate(gate).run().await.unwrap();
     let panic = std::panic::catch_unwind(|| report.assert_passed()).unwrap_err();
     let message = panic.downcast_ref::<String>().unwrap();
     assert!(
-        message.contains("throughput_per_s") && message.contains(report.page().to_str().unwrap()),
+        message.contains("response_p50_us") && message.contains(report.page().to_str().unwrap()),
         "{message}"
     );
 }
