@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use queuebench::{ErrorKind, LoadTest};
 use queuebench_reports::folder::RunFolder;
-use queuebench_waiting::{DEADLINE, until};
+use queuebench_waiting::{DEADLINE, block_until};
 
 use super::{PAYLOAD, beside, short};
 
@@ -18,12 +18,13 @@ async fn returns() -> Result<(), String> {
 async fn it_comes_in_every_trial_after_the_warm_up_and_lasts_until_it_returns() {
     let faults = Arc::new(AtomicU64::new(0));
     let seen = Arc::clone(&faults);
-    // A trial has 100 calls to warm up, and 50 that are measured. It cannot end before its fault has begun.
+    // A trial has 100 calls to warm up, and 50 that are measured. Its load ends when the last call is sent, so the call
+    // before that one holds their thread until the fault has begun.
     let call = move |number: u64| {
         let seen = Arc::clone(&seen);
         async move {
-            if number % 150 == 149 {
-                until("the fault of this trial begins", async || seen.load(Relaxed) > number / 150).await;
+            if number % 150 == 148 {
+                block_until("the fault of this trial begins", || seen.load(Relaxed) > number / 150);
             }
             returns().await
         }
