@@ -136,9 +136,19 @@ async fn a_request_sent_while_a_connection_closes_uses_the_next_one() {
     assert_eq!(heard.recv().await, Some((1, Outcome::Acknowledged)));
 }
 
+/// A socket on this port of loopback. Only another such socket can share the port.
+fn bound_to(port: u16) -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseport(true).unwrap();
+    socket.bind(std::net::SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
+    socket
+}
+
 #[tokio::test]
 async fn a_request_times_out_while_the_gateway_is_down() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // It never listens, and keeps the port from other tests once the gateway is down.
+    let reserved = bound_to(0);
+    let listener = bound_to(reserved.local_addr().unwrap().port()).listen(8).unwrap();
     let (pipeline, publisher, _sink, mut heard) =
         client_of(&listener.local_addr().unwrap(), Duration::from_millis(100)).await;
     drop(listener);
