@@ -171,8 +171,10 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
     plant(function, bug);
     // A test that must fail need not wait long for its messages.
     let drain_s = if wanted.is_some() { 1 } else { DEADLINE.as_secs() };
-    let (test, folder) =
-        short("broken", &format!("{PAYLOAD}drain_deadline = '{drain_s}s'\nworkload.consumers = 2"));
+    // With two, the success of one could be noted after a failure of the other, and shorten the run of last failures.
+    let consumers = if bug == Bug::FailsLate { 1 } else { 2 };
+    let keys = format!("{PAYLOAD}drain_deadline = '{drain_s}s'\nworkload.consumers = {consumers}");
+    let (test, folder) = short("broken", &keys);
     let test = match function {
         "handler" => test.handler(|_| strike(bug_in("handler"))),
         "messages" => test.messages(|_| format!("{:?}", bug_in("messages"))),
