@@ -406,14 +406,15 @@ async fn a_log_that_has_filled_its_disk_is_read_and_then_cut() {
 async fn a_start_makes_room_for_itself_on_a_full_disk() {
     let dir = tempfile::tempdir().unwrap();
     let member = found_on(dir.path(), &[AMPLE], limits()).await.remove(0);
-    let has_ballast = |member: &Member| member.disk.open(&member.config.dir.join("ballast")).is_ok();
-    assert!(has_ballast(&member));
+    let ballast = member.config.dir.join("ballast");
+    let first_ballast = Arc::downgrade(&member.disk.open(&ballast).unwrap());
     member.stop().await;
     member.disk.leave_free(0);
     let member = member.restart().await;
     member.until_readable().await;
-    assert!(!has_ballast(&member));
+    // A new one may be there already, because the log gives back the room that it has pre-allocated.
+    assert!(first_ballast.upgrade().is_none(), "the start has kept the ballast");
     member.disk.leave_free(AMPLE);
-    until("the ballast is back", async || has_ballast(&member)).await;
+    until("the ballast is back", async || member.disk.open(&ballast).is_ok()).await;
     stop_unfailed(&[member]).await;
 }
