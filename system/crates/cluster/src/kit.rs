@@ -68,7 +68,6 @@ use queuebench_raft::{
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
-const ABANDON_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A node of a cluster.
@@ -293,9 +292,7 @@ impl ClusterKit {
     /// Stops waiting for hooks, and records their undelivered events for the next start.
     async fn abandon_hooks(&self) {
         let bus = self.0.machine.bus();
-        bus.abandon();
-        // Only unfinished hooks can delay this, and they are abandoned now.
-        let _ = tokio::time::timeout(ABANDON_TIMEOUT, self.0.tasks.wait()).await;
+        bus.abandon().await;
         let Some(first) = bus.first_undelivered() else { return };
         warn!(
             first,

@@ -10,7 +10,7 @@ use std::{
 
 use serde::Serialize;
 use tokio::sync::broadcast::{self, error::RecvError};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{HookGroup, Hooks};
 use crate::{event::Event, placement::MAX_PLACEMENTS};
@@ -73,6 +73,8 @@ pub struct EventBus {
     counters: Arc<Counters>,
     /// Cancelled when the node stops waiting for its hooks.
     abandoned: CancellationToken,
+    /// The futures that call hooks.
+    drives: TaskTracker,
     /// The log index of the first event that an abandoned hook did not finish.
     first_undelivered: Arc<AtomicU64>,
 }
@@ -92,6 +94,7 @@ impl EventBus {
             published: AtomicU64::new(0),
             counters: Arc::default(),
             abandoned: CancellationToken::new(),
+            drives: TaskTracker::new(),
             first_undelivered: Arc::new(AtomicU64::new(u64::MAX)),
         }
     }
@@ -169,19 +172,21 @@ impl EventBus {
                 delivering.store(u64::MAX, Ordering::Relaxed);
             }
         };
-        async move {
+        self.drives.track_future(async move {
             tokio::select! {
                 () = deliver => {}
                 () = abandoned.cancelled() => {
                     first_undelivered.fetch_min(at.load(Ordering::Relaxed), Ordering::Relaxed);
                 }
             }
-        }
+        })
     }
 
-    /// Stops waiting for hooks, even if they have undelivered events.
-    pub(crate) fn abandon(&self) {
+    /// Stops waiting for hooks, even if they have undelivered events. Returns once [`Self::first_undelivered`] is final.
+    pub(crate) async fn abandon(&self) {
         self.abandoned.cancel();
+        self.drives.close();
+        self.drives.wait().await;
     }
 
     /// The log index of the first event that an abandoned hook did not finish.
@@ -311,9 +316,9 @@ mod tests {
         bus.publish(8, vec![event(100)]);
         bus.publish(9, vec![event(6)]);
         assert_eq!(take(received, 2).await.0, [5, 100]);
-        bus.abandon();
-        driving.await.unwrap();
+        bus.abandon().await;
         assert_eq!(bus.first_undelivered(), Some(8), "the event that was being delivered");
+        driving.await.unwrap();
         go.send(()).unwrap();
     }
 
