@@ -105,7 +105,11 @@ async fn stop(node: Arc<Node<Echo>>) {
 
 async fn echoes(node: &Node<Echo>) {
     until_metrics(node, "it leads", |metrics| metrics.state == ServerState::Leader).await;
-    assert_eq!(node.write(Bytes::from_static(b"hello")).await.unwrap(), "hello");
+    let (index, reply) = node.write_at(Bytes::from_static(b"hello")).await.unwrap();
+    assert_eq!(reply, "hello");
+    // The reply may come before the metrics show the entry.
+    until_metrics(node, "the write", |metrics| metrics.last_applied.is_some_and(|id| id.index >= index))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
