@@ -188,11 +188,13 @@ async fn writes_are_refused_while_too_many_wait_to_be_applied() {
     node.machine().hold(true);
     let write = || node.write(Bytes::from_static(b"w"));
     let mut waiting = tokio::task::JoinSet::new();
-    for _ in 0..=BEHIND_MAX + 1 {
+    let last_waiting = node.status().last_log_index.unwrap() + BEHIND_MAX;
+    for _ in 0..BEHIND_MAX {
         let node = node.clone();
         waiting.spawn(async move { node.write(Bytes::from_static(b"w")).await });
     }
-    // An admitted write waits with the others.
+    until_metrics(&node, "all are admitted", |metrics| metrics.last_log_index == Some(last_waiting)).await;
+    // An admitted write waits with the others, and so exceeds the bound.
     let busy = async || matches!(write().now_or_never(), Some(Err(WriteError::Busy)));
     until("writes are refused while the state is behind", busy).await;
     node.machine().hold(false);
