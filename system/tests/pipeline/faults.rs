@@ -23,7 +23,9 @@ async fn a_processor_that_restarts_is_found_again() {
     first.shutdown(DEADLINE).await.unwrap();
     post().await.assert_plain(503, "Failed to process message");
     let server = ServerConfig { port: address.port(), ..server_config() };
-    let second = processor::start(ProcessorConfig { server, ..processor_config() }).await.unwrap();
+    let config = ProcessorConfig { server, ..processor_config() };
+    // A child that another test starts has the old listener too, until it runs its program.
+    let second = until("the port is free", async || Box::pin(processor::start(config.clone())).await).await;
     until("recovery", async || post().await.status == 200).await;
     second.shutdown(DEADLINE).await.unwrap();
 }
