@@ -227,6 +227,10 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
     let cluster = Disks::start_with(|config| config.election_timeout = LONG_ELECTION_TIMEOUT).await;
     let client = cluster.client();
     client.put(b"k", "old".into()).await.unwrap();
+    // A founder that has not followed the leader yet may still depose it with its own vote.
+    let has_key =
+        |server: &KvServer| server.kv().node().machine().read(|store| store.get(&"k".into())).is_some();
+    until("all members have the write", async || cluster.servers.iter().flatten().all(has_key)).await;
     let old = cluster.leader().await;
     let node = cluster.server(old).kv().node().clone();
     let next = cluster.server((old + 1) % 3).kv().node().identity().node();
