@@ -116,6 +116,8 @@ async fn data_is_for_its_owner_alone() {
     let data = alone.data_dir.clone();
     let kit = ClusterKit::start(alone.clone()).await.unwrap();
     until("a cluster of one", async || kit.topology().partition_count() > 0).await;
+    // A stop does not wait for this write, and its temporary file would vanish during the look.
+    until("the founder's address is stored", async || data.join("founder").exists()).await;
     kit.stop().await;
     drop(kit);
     let mut seen = Vec::new();
