@@ -275,12 +275,17 @@ async fn start_and_serve(
         .hooks(Arc::new(Log))
         .start()
         .await?;
-    // A program that starts nodes on free ports parses their addresses from this line.
-    let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
-    tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
+    let serving = async {
+        // A program that starts nodes on free ports parses their addresses from this line.
+        let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
+        tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
+        kit.failed().await
+    };
     tokio::select! {
+        // The first poll of `stop` installs the signal handlers. Whoever has read the address may send a signal.
+        biased;
         () = stop => {}
-        reason = kit.failed() => return Err(format!("this node has failed: {reason}").into()),
+        reason = serving => return Err(format!("this node has failed: {reason}").into()),
     }
     let end = async {
         if leave && let Err(error) = kit.leave().await {
