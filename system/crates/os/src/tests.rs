@@ -54,7 +54,8 @@ macro_rules! tests_of_a_side {
                     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
                     cpu::watch_this_thread(&runtime);
                     runtime.block_on(async {
-                        while listed().unwrap().cpu < Duration::from_millis(100) {
+                        // Linux may skip a thread in its list while another one ends.
+                        while listed().is_none_or(|thread| thread.cpu < Duration::from_millis(100)) {
                             assert!(thread_cpu() < Duration::from_secs(5), "the list is stale");
                             tokio::task::yield_now().await;
                         }
