@@ -5,6 +5,7 @@ use queuebench_pipeline::gateway::{self, Gateway};
 use queuebench_pipeline::{grpc, ingest};
 use queuebench_waiting::{DEADLINE, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
 
 use crate::client::{Http, grpc_config, ingest_config, nowhere, raw_post, send_raw, server_config, upstream};
 use crate::common::listen;
@@ -66,9 +67,10 @@ async fn clients_who_give_up_are_counted() {
     assert_eq!(stats["TotalReceived"], stats["TotalFailed"], "every received message is counted as failed");
 }
 
-/// Accepts a stream and never reads from it.
-async fn never_reads() -> String {
+/// Accepts a stream and never reads from it. Returns its URL, and whether a request has arrived on the stream.
+async fn never_reads() -> (String, watch::Receiver<bool>) {
     let (listener, url) = listen().await;
+    let (arrived, has_arrived) = watch::channel(false);
     tokio::spawn(async move {
         let mut open = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -77,23 +79,29 @@ async fn never_reads() -> String {
             const SWITCH: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\n\
                 upgrade: queuebench-stream/1\r\n\r\n";
             stream.write_all(SWITCH).await.unwrap();
+            stream.peek(&mut head).await.unwrap();
+            arrived.send_replace(true);
             open.push(stream);
         }
     });
-    url
+    (url, has_arrived)
 }
 
 #[tokio::test]
 async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
+    // The gateway gives the upgrade to a stream a fixed time.
+    count_only_idle_time();
     let server = ServerConfig { max_in_flight_bytes: 100_000, ..server_config() };
-    let ingest = upstream(&never_reads().await);
-    let gateway = gateway_to(ingest, server).await;
+    let (url, has_arrived) = never_reads().await;
+    let gateway = gateway_to(upstream(&url), server).await;
     let (http, body) = (Http::new(), "x".repeat(40_000));
     let gone = r#"http_requests_total{method="POST",endpoint="/ingest",status="499"}"#;
     for count in [1.0, 2.0] {
         let client = send_raw(gateway.address(), &raw_post("", body.as_bytes())).await;
         let in_flight = || http.metric(gateway.address(), "requests_in_flight_bytes");
         until("the body waits", async || in_flight().await == Some(40_000.0 * count)).await;
+        // The first body is also in flight while the stream is being opened.
+        until("the stream is in use", async || *has_arrived.borrow()).await;
         drop(client);
         until("its client has left", async || http.metric(gateway.address(), gone).await == Some(count))
             .await;
