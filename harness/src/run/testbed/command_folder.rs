@@ -193,8 +193,11 @@ impl CommandFolder {
     }
 
     pub(crate) fn remove(&self) {
+        // Another agent may renew the lease meanwhile, which would bring the run back. So the folder loses its name first.
+        let aside = self.0.with_extension("removed");
+        let folder = if fs::rename(&self.0, &aside).is_ok() { &aside } else { &self.0 };
         // The command and an agent may both do so.
-        let _ = fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(folder);
     }
 
     /// Returns the command's state for the runner: its new output, the files of its run, its metrics, and how it ended.
@@ -286,4 +289,27 @@ fn list_files(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
 /// Whether this is a temporary file like `result.json.123.tmp`. The user's files in `inputs` may have any name.
 fn is_being_written(name: &Path) -> bool {
     name.extension().is_some_and(|end| end == "tmp") && !name.starts_with(INPUTS_FOLDER)
+}
+
+#[cfg(test)]
+mod tests {
+    use queuebench_waiting::block_until;
+
+    use super::*;
+
+    #[test]
+    fn a_folder_is_removed_while_another_agent_renews_its_lease() {
+        let parent = tempfile::tempdir().unwrap();
+        for number in 0..20 {
+            let folder = CommandFolder(parent.path().join(format!("{NAME_PREFIX}{number}")));
+            fs::create_dir(&folder.0).unwrap();
+            folder.write("timeout", b"1").unwrap();
+            std::thread::scope(|scope| {
+                scope.spawn(|| while folder.renew_lease().is_ok() {});
+                block_until("there is a lease", || folder.exists());
+                folder.remove();
+            });
+            assert!(!folder.0.exists());
+        }
+    }
 }
