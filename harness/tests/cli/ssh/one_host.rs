@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Child;
 
 use queuebench_waiting::block_until;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::Hosts;
 use crate::nats::{Nats, complete_phase, light_load};
@@ -108,6 +108,14 @@ fn a_run_without_its_runner_is_stopped_and_fetched_from_another_folder() {
     assert_fails(&queuebench(elsewhere.path(), &printed(&said, "fetch")), 1, "has no run queuebench-");
 }
 
+fn signal_family(runner: u32, children: &[u32], way: Signal) {
+    signal(runner, way);
+    for child in children {
+        // It may be gone: the kernel hangs up on a stopped child when the runner ends.
+        let _ = kill_process(Pid::from_raw(child.cast_signed()).expect("not zero"), way);
+    }
+}
+
 #[test]
 #[ignore = "needs NATS and sshd"]
 fn the_load_stops_if_the_runner_is_killed_with_its_children_or_stays_silent() {
@@ -116,12 +124,12 @@ fn the_load_stops_if_the_runner_is_killed_with_its_children_or_stays_silent() {
     for (last, flags) in [(Signal::KILL, "--runner-timeout 1h"), (Signal::STOP, "--runner-timeout 5s")] {
         let run = hosts.begin_on_one(&format!("{} {flags}", super::compare(&nats)));
         block_until("the load begins", || nats.streams().have_load());
-        let family = [vec![run.id()], children_of(run.id())].concat();
-        let tell = |way| family.iter().for_each(|member| signal(*member, way));
-        [Signal::STOP, last].into_iter().for_each(tell);
+        let children = children_of(run.id());
+        signal_family(run.id(), &children, Signal::STOP);
+        signal_family(run.id(), &children, last);
         block_until("the topic is removed", || nats.streams().are_gone());
         if last == Signal::STOP {
-            tell(Signal::CONT);
+            signal_family(run.id(), &children, Signal::CONT);
             assert_fails(&finish(run), 1, "it heard nothing from the runner");
         } else {
             finish(run);
