@@ -1,9 +1,10 @@
 //! `queuebench load --url` against a server whose every response the test knows. It needs no broker.
 
 use std::collections::HashSet;
-use std::io::{Read as _, Write as _};
-use std::net::SocketAddr;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::process::Output;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use axum::response::{IntoResponse as _, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use queuebench_waiting::block_until;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -219,16 +221,29 @@ fn a_bound_on_connections_that_was_reached_is_ours() {
     assert!(words(&text(&run.stdout)).join(" ").contains("`connections`"), "{}", text(&run.stdout));
 }
 
+/// Ends a connection with its response, and does not say so. Returns whether a further request had come before that end.
+fn answer_once(mut stream: TcpStream) -> io::Result<bool> {
+    let mut request = [0; 4096];
+    if stream.read(&mut request)? == 0 {
+        return Ok(false);
+    }
+    stream.write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok")?;
+    stream.shutdown(Shutdown::Write)?;
+    stream.set_nonblocking(true)?;
+    Ok(stream.read(&mut request)? > 0)
+}
+
 #[test]
 fn a_connection_that_the_server_has_closed_costs_no_request() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/orders", listener.local_addr().unwrap());
-    // It ends each connection with its response, and does not say so.
+    // A server that is held up may get a request before it has closed. No client can save that one.
+    static BEFORE_THE_END: AtomicU64 = AtomicU64::new(0);
     std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
+        for stream in listener.incoming().flatten() {
             std::thread::spawn(move || {
-                if stream.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
-                    stream.write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").unwrap();
+                if matches!(answer_once(stream), Ok(true)) {
+                    BEFORE_THE_END.fetch_add(1, Relaxed);
                 }
             });
         }
@@ -236,7 +251,10 @@ fn a_connection_that_the_server_has_closed_costs_no_request() {
     let dir = with_profile("");
     let line = format!("load --url {url} --method get --rate 5/s --duration 2s");
     assert_exit(&command(dir.path(), &words(&line)).output().unwrap(), 0);
-    assert_eq!(record(dir.path())["subjects"][0]["trials"][0]["delivery"]["acknowledged"], 10);
+    let delivery = record(dir.path())["subjects"][0]["trials"][0]["delivery"].take();
+    block_until(&format!("all other requests are acknowledged: {delivery}"), || {
+        delivery["acknowledged"] == 10 - BEFORE_THE_END.load(Relaxed)
+    });
 }
 
 #[test]
