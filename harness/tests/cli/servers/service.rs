@@ -160,15 +160,16 @@ fn three_shards_count_a_services_messages_and_missing_results_once() {
 #[ignore = "needs Redis"]
 fn a_slow_service_and_a_dead_one_are_caught_by_their_group_alone() {
     let host = Host::start("redis", ProcessCrash, "");
-    let service = host.serve(Duration::from_millis(50), usize::MAX);
+    // A host that pauses may explain a miss by a second or two, which would leave the objective undecided.
+    let service = host.serve(Duration::from_millis(100), usize::MAX);
     let slow = host.load_service(&format!("{CARTS} --rate 40/s --duration 2s --slo p99<1s"));
     assert_exit(&slow, 3);
     assert!(text(&slow.stdout).contains("shop does not keep up"), "{}", text(&slow.stdout));
-    // It finishes at most 20 a second, so half of the 80 are left, which take it 2 s. Late sends leave fewer.
+    // It finishes at most 10 a second, so 60 of the 80 are left, which take it 6 s. Late sends leave fewer.
     let concluded = host.concluded();
     assert_eq!(concluded["verdict"], "missed");
-    assert!(concluded["service"]["group"]["largest_lag"].as_u64() >= Some(30), "{concluded}");
-    assert!(concluded["service"]["catch_up_s"].as_f64() > Some(1.5), "{concluded}");
+    assert!(concluded["service"]["group"]["largest_lag"].as_u64() >= Some(45), "{concluded}");
+    assert!(concluded["service"]["catch_up_s"].as_f64() > Some(5.5), "{concluded}");
 
     drop(service);
     let dead = host.load_service(&format!("{CARTS} --rate 10/s --duration 1s --drain-deadline 4s"));
