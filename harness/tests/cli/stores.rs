@@ -28,7 +28,8 @@ duration = "500ms"
 operation = "mixed"
 [[phase]]
 name = "stale"
-model = "closed"
+model = "open"
+rate = "100/s"
 in_flight = 8
 duration = "200ms"
 operation = "get-serializable"
@@ -40,7 +41,8 @@ duration = "500ms"
 operation = "cas"
 [[phase]]
 name = "range"
-model = "closed"
+model = "open"
+rate = "100/s"
 in_flight = 4
 duration = "200ms"
 operation = "range"
