@@ -95,7 +95,9 @@ fn a_workload_at_top_speed_is_the_load_that_another_is_compared_under() {
     assert_eq!(received(&dir, 1), Some(300));
     let export = &point(&dir, 2)["subjects"][0]["trials"][0];
     assert!(export["phases"][1]["offered_per_s"].is_null() && received(&dir, 2) > Some(0), "{export}");
-    assert!(in_one_line(&run.stdout).contains("during bulk, the p99 of payments"), "{}", text(&run.stdout));
+    // The sentence has a capital letter if one on a backlog comes first.
+    let summary = in_one_line(&run.stdout).to_lowercase();
+    assert!(summary.contains("during bulk, the p99 of payments"), "{summary}");
     let judged = queuebench(dir.path(), &words(&format!("{RUN} --backends null --slo p99<1s")));
     assert_fails(&judged, 2, "workload export has none");
 }
