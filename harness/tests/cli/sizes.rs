@@ -74,10 +74,11 @@ fn the_bytes_of_a_size_have_no_earlier_backlog_and_a_size_that_was_never_drawn_h
 
 #[test]
 fn phases_with_one_rate_and_different_payloads_are_named() {
+    // Without `drain_first` they are one load, and a backlog in it would take the place of the sentence.
     let dir = with_profile(
         "name = 'two'\ntrials = 1\nworkload.payload = '100B'\nphase = [\n\
          { name = 'small', model = 'open', rate = '100/s', duration = '500ms' },\n\
-         { name = 'large', model = 'open', rate = '100/s', duration = '500ms', payload = '1KiB' }]",
+         { name = 'large', model = 'open', rate = '100/s', duration = '500ms', payload = '1KiB', drain_first = true }]",
     );
     let summary = text(&queuebench(dir.path(), &words(RUN)).stdout);
     assert!(summary.contains("at 100/s in small") || summary.contains("at 100/s in large"), "{summary}");
