@@ -331,8 +331,7 @@ fn credentials_in_an_address_are_used_and_not_stored() {
         runtime.block_on(queuebench_testcontainers::start(Server::Nats, options)).expect("the server starts");
     let program = found.facts().command[0].clone();
     runtime.block_on(found.stop(DEADLINE)).expect("it stops");
-    let port =
-        std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound").port();
+    let port = host::free_port();
     let mut server = Command::new(program)
         .args(words(&format!("-js -a 127.0.0.1 -p {port} --user me --pass hunter@2 -sd")))
         .arg(dir.path().join("data"))

@@ -1,10 +1,10 @@
 //! `--on ssh:` against a real sshd on loopback, and the options of `--on`.
 
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Output};
 
+use queuebench_testcontainers::Port;
 use queuebench_waiting::block_until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -38,7 +38,8 @@ impl Hosts {
             .arg(file("key"))
             .output();
         assert_exit(&key.expect("ssh-keygen starts"), 0);
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port").port();
+        let reserved = Port::free().expect("a port");
+        let port = reserved.number();
         let server = format!(
             "ListenAddress 127.0.0.1:{port}\nHostKey {home}/key\nAuthorizedKeysFile {home}/key.pub\nStrictModes no\n\
              AuthenticationMethods publickey\nPidFile {home}/pid\nSetEnv TMPDIR={home}\n"
