@@ -237,8 +237,14 @@ fn missing_servers_are_built_side_by_side_and_a_failed_build_is_not_repeated() {
              for _ in $(seq {LOOKS_OF_A_SCRIPT}); do [ -e {root}/{other}.calls ] && echo {tool} met {other} && break; sleep 0.1; done\n\
              exit 1\n"
         );
-        std::fs::write(dir.path().join(tool), script).unwrap();
-        std::fs::set_permissions(dir.path().join(tool), std::fs::Permissions::from_mode(0o755)).unwrap();
+        // A child of another test could inherit a file that this process writes, and then it cannot be executed.
+        let written = Command::new("sh")
+            .args(["-c", r#"printf %s "$1" >"$0" && chmod +x "$0""#])
+            .arg(dir.path().join(tool))
+            .arg(script)
+            .output()
+            .unwrap();
+        assert_exit(&written, 0);
     }
     let run = Command::new(PROGRAM)
         .args(["compare", "queues", "--backends", "nats,redis", "--via", "native", "--profile", "quick.toml"])
