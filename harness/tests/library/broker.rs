@@ -76,7 +76,7 @@ async fn long_check_a_fault_hits_the_leader_of_the_named_queue() {
     nats.fault("kill-leader").await.unwrap();
     let log = nats.log();
     let restarted: Vec<_> =
-        log.split("== ").filter(|log| log.matches("Server is ready").count() == 2).collect();
+        log.split("== ").filter(|log| log.matches("Listening for client connections").count() == 2).collect();
     assert!(
         matches!(restarted[..], [log] if log.contains(&format!("Name:     {leader}"))),
         "{leader}\n{log}"
