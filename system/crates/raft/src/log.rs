@@ -321,11 +321,18 @@ impl LogStore {
     /// Reconciles the log with the snapshot that the state was loaded from. If the process died after receiving a
     /// snapshot but before truncating the log, the log still holds conflicting entries that were never committed.
     pub(super) async fn follow(&mut self, snapshot: LogId) -> io::Result<()> {
-        let (found, committed) = {
-            let state = self.shared.state.lock();
-            (state.index.log_id(snapshot.index), state.index.marks.committed)
+        let (contradicts, committed) = {
+            let index = &self.shared.state.lock().index;
+            let contradicts = match index.log_id(snapshot.index) {
+                Some(found) => found != snapshot,
+                // A shorter log may end in a later term.
+                None => {
+                    index.last_log_id().is_some_and(|last| last.index < snapshot.index && last > snapshot)
+                }
+            };
+            (contradicts, index.marks.committed)
         };
-        if found.is_some_and(|found| found != snapshot) {
+        if contradicts {
             tracing::warn!(%snapshot, "entries that contradict the snapshot are removed from the log");
             self.truncate_after(committed).await?;
             self.purge(snapshot).await?;

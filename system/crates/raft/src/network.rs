@@ -66,6 +66,7 @@ pub(crate) mod link;
 mod overlap;
 pub(crate) mod quorum_acks;
 pub(crate) mod server;
+mod stale_tail;
 pub(crate) mod transfer;
 mod uplink;
 pub mod wire;

@@ -21,6 +21,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{
     encode_append_answer, encode_heartbeat_answer,
     flow::{Arrivals, REPORT_BYTES},
+    stale_tail,
     transfer::{SnapshotOffer, SnapshotProgress},
     wire::{Connection, Frame, FrameKind, Greeting, Hello, Sender, Terms, Welcome, WireError},
 };
@@ -281,6 +282,9 @@ impl Session {
             (FrameKind::SnapshotEnd, Some((offer, partial))) => {
                 let finished = tokio::task::spawn_blocking(move || partial.finish());
                 let snapshot = finished.await.map_err(std::io::Error::other)??;
+                if let Some(last) = offer.meta.last_log_id {
+                    stale_tail::remove(&self.server.raft, offer.vote, last).await?;
+                }
                 let snapshot = SnapshotOf::<Types, _> { meta: offer.meta, snapshot };
                 let installed = self.server.raft.install_full_snapshot(offer.vote, snapshot).await;
                 let answer = raft_json(&installed.map_err(|e| WireError::Refused(e.to_string()))?)?;

@@ -242,6 +242,13 @@ async fn a_disk_that_hangs_with_the_runtime_is_noticed_from_outside() {
 /// Simulates a crash after a snapshot was received and before the conflicting log entries were removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_newest_snapshot_overrides_a_conflicting_log() {
+    start_with_snapshot_over(&[1; 10]).await;
+    // This log ends before the snapshot does, and in a later term.
+    start_with_snapshot_over(&[1, 1, 1, 1, 3]).await;
+}
+
+/// Starts a node whose log has entries of these `terms`, and whose snapshot ends at entry 5 of term 2.
+async fn start_with_snapshot_over(terms: &[u64]) {
     let dir = tempfile::tempdir().unwrap();
     let membership = founder(&[URL, OTHER]);
     let identity = Identity::open(dir.path(), "own", URL, &membership).unwrap();
@@ -256,15 +263,15 @@ async fn the_newest_snapshot_overrides_a_conflicting_log() {
         ..LogConfig::new(dir.path().join("wal"), identity.incarnation())
     };
     let (mut log, handle) = LogStore::open(Arc::new(RealDisk), config).unwrap();
-    let entries = (0..10).map(|index| Entry {
-        log_id: id(own, 1, index),
+    let entries = (0..).zip(terms).map(|(index, term)| Entry {
+        log_id: id(own, *term, index),
         payload: if index == 0 { Payload::Membership(members.clone()) } else { Payload::Blank },
     });
     let (done, durable) = Types::oneshot();
     log.append(entries.collect::<Vec<_>>(), IOFlushed::signal(done)).await.unwrap();
     durable.await.unwrap().unwrap();
     log.save_committed(Some(id(own, 1, 3))).await.unwrap();
-    log.save_vote(&Vote { leader_id: LeaderId { term: 3, node_id: other }, committed: true }).await.unwrap();
+    log.save_vote(&Vote { leader_id: LeaderId { term: 4, node_id: other }, committed: true }).await.unwrap();
     handle.close();
     let meta = SnapshotMeta {
         last_log_id: Some(id(other, 2, 5)),
@@ -280,7 +287,7 @@ async fn the_newest_snapshot_overrides_a_conflicting_log() {
     assert!(began.elapsed() >= Duration::from_millis(300), "it votes within the lease of another leader");
     let status = node.status();
     assert_eq!((status.last_log_index, status.last_log_term), (Some(5), Some(2)));
-    assert!(status.term >= 3, "nothing was written in this term");
+    assert!(status.term >= 4, "nothing was written in this term");
     stop(node).await;
 }
 
@@ -354,7 +361,7 @@ async fn answer(connection: &mut Connection) -> Result<Bytes, WireError> {
 
 /// Offers a snapshot and returns how many of its bytes the node has.
 async fn offer(connection: &mut Connection, meta: &SnapshotMeta, file: &SnapshotFile) -> u64 {
-    let vote = Vote { leader_id: LeaderId { term: 1, node_id: 9 }, committed: true };
+    let vote = Vote { leader_id: LeaderId { term: 4, node_id: 9 }, committed: true };
     let offer = SnapshotOffer::new(vote, meta.clone(), file.bytes);
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer).unwrap()).await.unwrap();
     let have: SnapshotProgress = serde_json::from_slice(&answer(connection).await.unwrap()).unwrap();
@@ -408,5 +415,42 @@ async fn an_interrupted_snapshot_transfer_resumes_and_a_corrupt_one_restarts() {
     connection.send(FrameKind::SnapshotEnd, 0, &[]).await.unwrap();
     answer(&mut connection).await.unwrap();
     assert_eq!(node.applied_next(), 9);
+    stop(node).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_replaces_a_shorter_log_that_ends_in_a_later_term() {
+    let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let id = |term, index| LogId { leader_id: LeaderId { term, node_id: 9 }, index };
+    let peers = [(9, Peer { url: OTHER.into() })];
+    let members = crate::types::Membership::new(vec![BTreeSet::from([9])], BTreeMap::from(peers)).unwrap();
+    let node = start(dirs[1].path(), Membership::Joiner).await.unwrap();
+    let (mut connection, _served) = connect(&node).await;
+    let append = async |term, prev_log_id, entries| {
+        let vote = Vote { leader_id: LeaderId { term, node_id: 9 }, committed: true };
+        let request =
+            openraft::raft::AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
+        node.raft.append_entries(request).await.unwrap().unwrap();
+    };
+    let blank = |log_id| Entry { log_id, payload: Payload::Blank };
+    let first = Entry { log_id: id(1, 0), payload: Payload::Membership(members.clone()) };
+    append(3, None, vec![first, blank(id(1, 1)), blank(id(3, 2)), blank(id(3, 3))]).await;
+
+    let meta = SnapshotMeta {
+        last_log_id: Some(id(2, 6)),
+        last_membership: StoredMembership::new(Some(id(1, 0)), members),
+    };
+    let elsewhere = SnapshotStore::open(Arc::new(RealDisk), dirs[0].path().into()).unwrap();
+    let file = elsewhere.begin(&SnapshotHead { meta: meta.clone() }).unwrap().finish().unwrap();
+    let mut content = vec![0; usize::try_from(file.bytes).unwrap()];
+    file.file.read_at(&mut content, 0).unwrap();
+    offer(&mut connection, &meta, &file).await;
+    send(&mut connection, &content, 0, file.bytes).await;
+    connection.send(FrameKind::SnapshotEnd, 0, &[]).await.unwrap();
+    answer(&mut connection).await.unwrap();
+
+    append(4, Some(id(2, 6)), vec![blank(id(4, 7))]).await;
+    until_metrics(&node, "it has the new entry", |metrics| metrics.last_log_index == Some(7)).await;
+    assert_eq!(node.applied_next(), 7);
     stop(node).await;
 }
