@@ -18,8 +18,10 @@ use crate::units::Size;
 /// The least size of the messages in the pool of a random or JSON payload. A body comes again only after this much
 /// data, which is more than a batch or a compressor's window holds.
 const POOL_BYTES: usize = 4 << 20;
-/// The fewest bodies in such a pool.
+/// The fewest bodies in such a pool, unless they take more than [`LARGE_POOL_BYTES`].
 const POOL_MIN: usize = 61;
+/// What large bodies may take for the sake of [`POOL_MIN`]. The sizes of a mix share it.
+const LARGE_POOL_BYTES: f64 = 32e6;
 
 /// The bodies of a phase, built before it starts.
 #[derive(Clone, Debug)]
@@ -59,7 +61,7 @@ impl Bodies {
             }
             // The pools are seeded by `mix(seed, number)`, which the draws must not repeat.
             Payload::Mixed(sizes) => Form::Mixed { pools: size_pools(sizes, seed)?.into(), seed: !seed },
-            _ => Form::Pool(pool_of(payload, seed)?.into()),
+            _ => Form::Pool(pool_of(payload, seed, 1.0)?.into()),
         };
         Ok(Self { form, shard: Shard::WHOLE })
     }
@@ -108,19 +110,19 @@ impl Bodies {
     }
 }
 
-/// Builds the bodies of a payload that has one size.
-fn pool_of(payload: &Payload, seed: u64) -> Result<Vec<Bytes>, ProfileError> {
+/// Builds the bodies of a payload that has one size, and makes up this `share` of the messages.
+fn pool_of(payload: &Payload, seed: u64, share: f64) -> Result<Vec<Bytes>, ProfileError> {
     Ok(match payload {
         Payload::Fixed { size } => {
             let mut body = vec![0; body_len(*size)];
             fill_randomly(&mut body, 1.0, seed);
             vec![body.into()]
         }
-        Payload::Random { size, random_ratio } => {
-            build_pool(body_len(*size), |body, index| fill_randomly(body, *random_ratio, mix(seed, index)))
-        }
+        Payload::Random { size, random_ratio } => build_pool(body_len(*size), share, |body, index| {
+            fill_randomly(body, *random_ratio, mix(seed, index))
+        }),
         Payload::Json { size } => {
-            build_pool(body_len(*size), |body, index| fill_with_json(body, mix(seed, index)))
+            build_pool(body_len(*size), share, |body, index| fill_with_json(body, mix(seed, index)))
         }
         Payload::File { .. } => vec![payload.read_file()?.expect("this payload has a file")],
         Payload::Trace { .. } | Payload::Mixed(_) => unreachable!("its messages have several sizes"),
@@ -136,7 +138,7 @@ fn size_pools(sizes: &Mix, seed: u64) -> Result<Vec<SizePool>, ProfileError> {
         #[expect(clippy::cast_possible_truncation, reason = "a share of all draws")]
         let highest_draw = (share_so_far * u64::MAX as f64) as u64;
         // With one seed, a large body would begin with a small one, and a compressor would find that.
-        pools.push(SizePool { highest_draw, bodies: pool_of(&payload, mix(seed, number))? });
+        pools.push(SizePool { highest_draw, bodies: pool_of(&payload, mix(seed, number), share)? });
     }
     Ok(pools)
 }
@@ -169,8 +171,11 @@ fn as_letters(body: &[u8]) -> Bytes {
 
 /// Builds a pool of bodies of `len` bytes each, so many that none repeats within a compressor's window. `fill` is
 /// called with each zeroed body and its index.
-fn build_pool(len: usize, fill: impl Fn(&mut [u8], u64)) -> Vec<Bytes> {
-    let least = POOL_BYTES.div_ceil(len.saturating_add(envelope::LEN)).max(POOL_MIN);
+fn build_pool(len: usize, share: f64, fill: impl Fn(&mut [u8], u64)) -> Vec<Bytes> {
+    let message_bytes = len.saturating_add(envelope::LEN);
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a small count")]
+    let affordable = (LARGE_POOL_BYTES * share / message_bytes as f64).ceil() as usize;
+    let least = POOL_BYTES.div_ceil(message_bytes).max(POOL_MIN.min(affordable));
     // Each of k shards or producers takes every k-th slot. With a prime count, each still goes through the whole pool.
     let count = first_prime_from(least);
     // The bodies lie side by side in one buffer, so the processor prefetches the next one.
@@ -234,4 +239,15 @@ fn meter_reading(random: u64) -> String {
     let thousandths = (random >> 24) % 1_000;
     let is_ok = random & 1 == 0;
     format!(r#"{{"device":"meter-{device:04}","kwh":{whole_kwh}.{thousandths:03},"ok":{is_ok}}}"#)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_bodies_are_few_and_a_rare_size_has_fewer() {
+        let count = |len, share| build_pool(len, share, |_, _| {}).len();
+        assert_eq!([count(256 << 10, 1.0), count(16 << 20, 1.0), count(16 << 20, 0.001)], [61, 2, 1]);
+    }
 }
