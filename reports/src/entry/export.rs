@@ -96,4 +96,12 @@ mod tests {
         run.subjects[0].name = "=1+1\u{1b}[2J".to_owned();
         assert!(super::to_string(&run, &histograms, super::Format::Csv).unwrap().contains(",'=1+1 [2J,"));
     }
+
+    #[test]
+    fn a_name_brings_no_escape_of_a_terminal_into_markdown() {
+        let (mut run, histograms) = crate::sample::run();
+        run.subjects[0].name = "a\u{1b}[2J".to_owned();
+        run.command = "queuebench load --results a\u{1b}[2J".to_owned();
+        assert!(!super::to_string(&run, &histograms, super::Format::Markdown).unwrap().contains('\u{1b}'));
+    }
 }

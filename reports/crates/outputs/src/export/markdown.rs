@@ -56,7 +56,8 @@ pub fn document(summary: &Summary) -> String {
     push_list(&mut out, "In words", sentences.map(|sentence| escape(&sentence)));
     push_list(&mut out, "Notes on this run", summary.notes.iter().map(note));
     let _ = writeln!(out, "\n## Run it again\n\n{}\n\n</details>", fenced(&summary.command));
-    out
+    // The file is also read in a terminal, which would obey an escape in a name.
+    out.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}")
 }
 
 /// A comparison may have many lines, and is read in a hurry.
