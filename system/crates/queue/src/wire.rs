@@ -113,17 +113,18 @@ impl Tls {
 
     fn client(&self, verify: Verify) -> io::Result<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        let mut named = Vec::new();
+        let mut trusted = Vec::new();
         match &self.ca {
             _ if verify < Verify::Authority => {}
             Some(path) => {
-                named = certificates(path)?;
-                for certificate in &named {
+                trusted = certificates(path)?;
+                for certificate in &trusted {
                     roots.add(certificate.clone()).map_err(|error| unreadable(path, &error))?;
                 }
             }
             None => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                trusted = rustls_native_certs::load_native_certs().certs;
+                roots.add_parsable_certificates(trusted.iter().cloned());
             }
         }
         #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
@@ -132,11 +133,18 @@ impl Tls {
             (Some(certificate), Some(key)) => Some(own_certificate(certificate, key, &provider)?),
             _ => None,
         };
+        let are_named = self.ca.is_some() || std::env::var_os("SSL_CERT_FILE").is_some();
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { verify, roots, named, provider }));
+            .with_custom_certificate_verifier(Arc::new(Verifier {
+                verify,
+                roots,
+                trusted,
+                are_named,
+                provider,
+            }));
         Ok(match own {
             Some(own) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
             None => config.with_no_client_auth(),

@@ -26,8 +26,10 @@ pub(crate) enum Verify {
 pub(super) struct Verifier {
     pub(super) verify: Verify,
     pub(super) roots: RootCertStore,
-    /// The certificates in the user's file of authorities.
-    pub(super) named: Vec<CertificateDer<'static>>,
+    /// The certificates of the `roots`.
+    pub(super) trusted: Vec<CertificateDer<'static>>,
+    /// Whether the user has named their file. Otherwise they are those of the system.
+    pub(super) are_named: bool,
     pub(super) provider: Arc<CryptoProvider>,
 }
 
@@ -50,7 +52,7 @@ impl ServerCertVerifier for Verifier {
             // `openssl req -x509` marks its certificate as an authority, which rustls refuses for a server. Its dates
             // have been checked by then.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                if self.named.iter().any(|named| named[..] == certificate[..]) => {}
+                if self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => {}
             signed => signed?,
         }
         if self.verify == Verify::Host {
@@ -60,7 +62,7 @@ impl ServerCertVerifier for Verifier {
                     presented,
                     ..
                 })) if presented.is_empty()
-                    && !self.named.is_empty()
+                    && self.are_named
                     && common_name(certificate)
                         .is_some_and(|name| name.eq_ignore_ascii_case(host.to_str().as_bytes())) => {}
                 named => named?,
