@@ -133,13 +133,13 @@ impl Series {
         let of_column = if name.is_empty() { String::new() } else { format!(" of {name:?}") };
         let rates = || self.steps.iter().map(|rate| rate.get());
         format!(
-            "{}: its values{of_column} are {}, one every {}. It plays {real_time}, with a low of {}/s, a mean of {:.1}/s and a \
+            "{}: its values{of_column} are {}, one every {}. It plays {real_time}, with a low of {}/s, a mean of {}/s and a \
              peak of {}/s.",
             self.path.display(),
             grid.kind.words(),
             Span(grid.step),
             rates().fold(f64::INFINITY, f64::min),
-            self.mean_per_s(),
+            rounded(self.mean_per_s()),
             rates().fold(0.0, f64::max),
         )
     }
@@ -192,8 +192,12 @@ fn bring_files_together(all: &[&mut Series], grids: &mut [Grid]) -> Result<(), U
 }
 
 /// Rounds to six digits, which keeps the record short.
+fn rounded(per_s: f64) -> f64 {
+    format!("{per_s:.5e}").parse().unwrap_or(per_s)
+}
+
 fn rate_of(per_s: f64) -> Result<Rate, String> {
-    let rounded: f64 = format!("{per_s:.5e}").parse().unwrap_or(per_s);
+    let rounded = rounded(per_s);
     if rounded > RATE_MAX_PER_S {
         Err(format!("it reaches {per_s:.3e} messages a second, and a rate is at most {RATE_MAX_PER_S:e}/s"))
     } else if rounded > 0.0 {

@@ -33,6 +33,22 @@ pub(super) struct Point {
     pub(super) value: String,
 }
 
+/// The series of one query have one step, but a rare one has too few points to show it. So each takes that of the fullest.
+pub(super) fn share_step(columns: &mut [Column]) {
+    let Some(fullest) = columns.iter().max_by_key(|column| column.points.len()) else { return };
+    let most_points = fullest.points.len();
+    let mut gaps_ns =
+        Vec::from_iter(fullest.points.array_windows().map(|[one, next]| one.time_ns.abs_diff(next.time_ns)));
+    gaps_ns.sort_unstable();
+    let step = gaps_ns
+        .get(gaps_ns.len() / 4)
+        .filter(|gap_ns| **gap_ns > 0)
+        .map(|gap_ns| Duration::from_nanos(*gap_ns));
+    for column in columns.iter_mut().filter(|column| column.points.len() < most_points) {
+        column.step = column.step.or(step);
+    }
+}
+
 /// Takes the only column, or the one that `wanted` names. A part of a name will do, if only one has it.
 pub(super) fn choose(mut columns: Vec<Column>, wanted: Option<&str>) -> Result<Column, String> {
     if columns.is_empty() {

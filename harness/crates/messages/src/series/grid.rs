@@ -13,6 +13,8 @@ pub(super) const STEPS_MAX: usize = 1_000_000;
 const JITTER: f64 = 0.25;
 /// The same where rows are missing. With more, and with steps below a second, the times of single messages would fit too.
 const JITTER_WITH_GAPS: f64 = 0.05;
+/// Fewer values may lie at even distances by chance.
+const EVEN_VALUES_MIN: usize = 5;
 
 pub(super) struct Grid {
     /// The time of its first value.
@@ -45,6 +47,9 @@ impl Grid {
         };
         for (place, _) in &mut known {
             *place -= first;
+        }
+        if matches!(kind, SeriesValues::Per(_)) {
+            refuse_mostly_gaps(&known)?;
         }
         let rates_per_s = rates_per_s(&known, &values, kind, step.as_secs_f64());
         let start_ns = column.points[first_point].time_ns.into();
@@ -112,6 +117,24 @@ impl Grid {
         }
         text
     }
+}
+
+/// A rate that is missing most of the time, as that of errors, may mean that there were no messages. One that comes at even
+/// distances was only measured less often than the graph has steps.
+fn refuse_mostly_gaps(known: &[(usize, usize)]) -> Result<(), String> {
+    let distances = Vec::from_iter(known.array_windows().map(|[(one, _), (next, _)]| next - one));
+    let steps = distances.iter().sum::<usize>() + 1;
+    let shortest = distances.iter().copied().min().unwrap_or(1);
+    let is_even =
+        known.len() >= EVEN_VALUES_MIN && distances.iter().all(|distance| *distance <= 2 * shortest);
+    if known.len() * 2 >= steps || is_even {
+        return Ok(());
+    }
+    Err(format!(
+        "only {} of its {steps} steps have a value, so most of the load would be invented. Export it with 0 where there were \
+         no messages",
+        known.len()
+    ))
 }
 
 /// The length of a step, and the step of each point in `by_time`.

@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::SeriesValues;
-use super::column::{Column, Point};
+use super::column::{Column, Point, share_step};
+use super::{SeriesValues, titles};
 
-/// The names of Prometheus's counters end so.
-const COUNTER_ENDS: [&str; 2] = ["_total", "_count"];
+/// The names of Prometheus's counters end so. A bare `_count` may be a gauge.
+const COUNTER_ENDS: [&str; 3] = ["_total", "_seconds_count", "_bytes_count"];
 
 /// It has the keys of one of the formats.
 #[derive(Deserialize)]
@@ -64,7 +64,9 @@ pub(super) fn columns(text: &str) -> Result<Vec<Column>, String> {
     if let Some(error) = export.prometheus_error {
         Err(format!("it has the error of a query: {error:?}"))
     } else if let Some(matrix) = export.prometheus {
-        matrix.result.into_iter().map(of_range).collect()
+        let mut columns = matrix.result.into_iter().map(of_range).collect::<Result<Vec<_>, _>>()?;
+        share_step(&mut columns);
+        Ok(columns)
     } else if let Some(results) = export.metric_data_results {
         results.into_iter().map(of_metric_data).collect()
     } else if let Some(datapoints) = export.datapoints {
@@ -123,7 +125,9 @@ fn of_datapoints(datapoints: Vec<Datapoint>, metric: &str) -> Result<Vec<Column>
                 ("Average" | "Minimum" | "Maximum", Some("Count/Second")) => {
                     column.values = Some(SeriesValues::PER_SECOND);
                 }
-                ("Sum", Some("Count")) => column.titles = vec![name.clone(), metric.to_owned()],
+                ("Sum", Some("Count")) if titles::is_metric_of_events(metric) => {
+                    column.titles = vec![name.clone()]
+                }
                 _ => {}
             }
             column.name = name;

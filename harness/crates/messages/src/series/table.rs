@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use indexmap::IndexMap;
 
 use super::clock::{self, Clock};
-use super::column::{Column, Point};
+use super::column::{Column, Point, share_step};
 use super::titles;
 use super::values::{is_gap, is_number};
 use crate::patterns::DateOrder;
@@ -99,6 +99,7 @@ pub(super) fn columns(text: &str, time_format: &str) -> Result<Vec<Column>, Stri
     // A spreadsheet may end each row with empty cells.
     columns
         .retain(|column| !column.name.is_empty() || column.points.iter().any(|point| !is_gap(&point.value)));
+    share_step(&mut columns);
     Ok(columns)
 }
 

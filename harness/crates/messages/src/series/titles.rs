@@ -31,8 +31,9 @@ const DOUBTS: [&str; 20] = [
     "thousands",
     "tsd",
 ];
-/// CloudWatch's `Sum` of a metric whose name ends so is no count of messages.
-const ENDS_OF_OTHER_METRICS: [&str; 6] = ["PerSec", "PerSecond", "Rate", "Throughput", "Bytes", "Size"];
+/// The names of CloudWatch's metrics that count events end so, or begin with `NumberOf`.
+const ENDS_OF_EVENTS: [&str; 7] =
+    ["Events", "Invocations", "Messages", "Records", "RequestCount", "Requests", "Sent"];
 /// Kibana's count of documents.
 const COUNTS: [&str; 3] = ["count", "count of records", "doc_count"];
 
@@ -51,9 +52,13 @@ pub(super) fn values(titles: &[String]) -> Option<SeriesValues> {
             return None;
         }
     }
-    let mut words = titles.iter().flat_map(|title| title.split_whitespace());
-    let is_of_other_metric = words.any(|word| ENDS_OF_OTHER_METRICS.iter().any(|end| word.ends_with(end)));
-    if found == Some(SeriesValues::Counts) && is_of_other_metric { None } else { found }
+    found
+}
+
+/// The `Sum` of another metric, like a duration, a rate or a queue's depth, is no count of messages.
+pub(super) fn is_metric_of_events(name: &str) -> bool {
+    name.starts_with("NumberOf")
+        || !name.starts_with("Approximate") && ENDS_OF_EVENTS.iter().any(|end| name.ends_with(end))
 }
 
 /// Whether a title has a query's range, like `[5m]`. Its numbers were then counted over that time, and not over a step.
@@ -78,7 +83,9 @@ fn raises_doubt(title: &str) -> bool {
 
 /// Kibana's count of documents, or CloudWatch's statistic `Sum`.
 fn is_count(title: &str) -> bool {
-    COUNTS.contains(&title.to_lowercase().as_str()) || title == "Sum" || period_of_sum(title).is_some()
+    let is_full_label = period_of_sum(title).is_some()
+        && title.split(' ').filter(|word| !word.contains([':', '/'])).any(is_metric_of_events);
+    COUNTS.contains(&title.to_lowercase().as_str()) || title == "Sum" || is_full_label
 }
 
 /// Reads the end of a label like `AWS/SQS NumberOfMessagesSent Sum 60`.

@@ -78,6 +78,14 @@ impl Phase {
         if let Some(RateShape::Series(series)) = &self.rate { Some(series) } else { None }
     }
 
+    /// Its series, or the first of its workloads. All are equally long once they are read.
+    pub(super) fn first_series(&self) -> Option<&Series> {
+        self.rate.iter().chain(self.rates.values()).find_map(|rate| match rate {
+            RateShape::Series(series) => Some(&**series),
+            _ => None,
+        })
+    }
+
     /// Its series, or those of its workloads.
     pub(super) fn all_series_mut(&mut self) -> Vec<&mut Series> {
         let mut all = Vec::new();

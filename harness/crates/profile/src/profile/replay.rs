@@ -51,7 +51,7 @@ impl Profile {
 
     fn take_length_from_series(&mut self, index: usize) -> Result<(), ProfileError> {
         let phase = &mut self.phases[index];
-        let Some(real_time) = phase.series().and_then(|series| series.real_time) else { return Ok(()) };
+        let Some(real_time) = phase.first_series().and_then(|series| series.real_time) else { return Ok(()) };
         if !phase.lacks_duration() {
             return Ok(());
         }
@@ -60,7 +60,8 @@ impl Profile {
                 "has a series of {real_time}, and a load lasts at most a week; play its peak with a key like \
                  `busiest = \"1h\"`, or shrink it with the phase's `duration`"
             );
-            return Err(self.source.error_of(&self.name, &Problem::in_phase(index, "rate", message)));
+            let key = if phase.rates.is_empty() { "rate" } else { "rates" };
+            return Err(self.source.error_of(&self.name, &Problem::in_phase(index, key, message)));
         }
         phase.duration = real_time;
         self.source.as_long_as_file.push(index);
@@ -78,7 +79,7 @@ impl Profile {
     #[must_use]
     pub fn with_unread_series(mut self) -> Self {
         for phase in &mut self.phases {
-            if phase.series().is_some_and(|series| series.real_time == Some(phase.duration)) {
+            if phase.first_series().is_some_and(|series| series.real_time == Some(phase.duration)) {
                 phase.duration = Span(Duration::ZERO);
             }
         }

@@ -106,6 +106,9 @@ fn a_missing_rate_lies_between_its_neighbours_and_a_missing_count_is_zero() {
         assert_eq!(played(&file, ", values = 'per-second'").0, [60.0, 120.0, 180.0, 240.0, 300.0]);
         assert_eq!(played(&file, ", values = 'counts'").0, [1.0, 0.0, 0.0, 4.0, 5.0]);
     }
+    // A graph may have shorter steps than its measurements.
+    let measured_seldom = each_minute("orders/s", &["7", "", ""].repeat(5));
+    assert_eq!(played(measured_seldom, "").0, [7.0; 13]);
 }
 
 #[test]
@@ -161,6 +164,20 @@ fn a_file_that_leaves_a_doubt_is_refused_with_the_way_out() {
             "Time,orders/s\n2026-12-01,1\n2026-12-08,2\n".to_owned(),
             "",
             "a load lasts at most a week; play its peak with a key like `busiest",
+        ),
+        (each_minute("AWS/Lambda Duration Sum 60", &["1", "2"]), "", "rates or counts"),
+        (each_minute("AWS/SQS ApproximateNumberOfMessagesVisible Sum 60", &["1", "2"]), "", "rates or counts"),
+        (
+            r#"{"data":{"result":[{"metric":{"__name__":"queue_count"},"values":[[0,"1"],[1,"2"],[2,"3"]]}]}}"#.to_owned(),
+            "",
+            "rates or counts",
+        ),
+        (each_minute("errors/s", &["50", "", "", "", "50"]), "", "only 2 of its 5 steps have a value"),
+        (
+            r#"{"data":{"result":[{"metric":{"code":"200"},"values":[[0,"1"],[60,"1"],[120,"1"]]},
+                {"metric":{"code":"500"},"values":[[0,"5"],[300,"5"]]}]}}"#.to_owned(),
+            ", column = 500, values = 'per-second'",
+            "only 2 of its 6 steps have a value",
         ),
         (",".repeat(4_000_000), "", "more than 1000000 values"),
         (each_minute("MessagesInPerSec.Count", &["0", "60"]), "", "rates or counts"),
@@ -259,7 +276,7 @@ fn played_together(files: &[(&str, &str)], keys: [&str; 2]) -> Result<Vec<Vec<f6
     let [a, b] = keys;
     let text = format!(
         "name = 'p'\nworkloads.a.payload = '64B'\nworkloads.b.payload = '64B'\n[[phase]]\nname = 'day'\nmodel = 'open'\n\
-         duration = '1m'\nrates = {{ a = {{ series = {a} }}, b = {{ series = {b} }} }}"
+         rates = {{ a = {{ series = {a} }}, b = {{ series = {b} }} }}"
     );
     let path = folder.path().join("p.toml");
     fs::write(&path, text).unwrap();
@@ -267,6 +284,7 @@ fn played_together(files: &[(&str, &str)], keys: [&str; 2]) -> Result<Vec<Vec<f6
     let mut each = Vec::new();
     for mut own in profile.each_workload() {
         own.take_lengths_from_files().unwrap();
+        assert_eq!(own.phases[0].series().unwrap().real_time, Some(own.phases[0].duration));
         each.push(own.phases[0].series().unwrap().steps.iter().map(|rate| rate.get()).collect());
     }
     Ok(each)

@@ -112,6 +112,10 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     for (index, phase) in profile.phases.iter().enumerate() {
         check_phase(profile, phase, &index.to_string(), &mut rules);
     }
+    // The other rules wait until the series have given each phase its length.
+    if profile.phases.iter().any(Phase::lacks_duration) {
+        return rules.into_problem();
+    }
     for (index, fault) in profile.faults.iter().enumerate() {
         check_fault(profile, fault, &index.to_string(), &mut rules);
     }
@@ -238,7 +242,7 @@ fn check_phase(profile: &Profile, phase: &Phase, number: &str, rules: &mut Rules
         rules.require(!phase.rates.contains_key(name), &path, &message);
     }
     rules.require(
-        !phase.lacks_duration(),
+        !phase.lacks_duration() || phase.first_series().is_some(),
         &["phase", number, "duration"],
         "is missing or zero; all workloads share it, so add a line such as `duration = \"10s\"`",
     );

@@ -149,6 +149,12 @@ fn options_may_be_pasted_from_a_script() {
 }
 
 #[test]
+fn the_newest_options_of_k6_are_known() {
+    let options = r#"{ "vus": 1, "duration": "1s", "handleSummaryTimeout": "5m", "tlsAIAFetch": true, "httpDebugRedact": true }"#;
+    import(options, "options.json").unwrap();
+}
+
+#[test]
 fn options_may_come_from_k6_inspect() {
     let plain = r#""paused": null, "vus": 3, "duration": "1m0s", "rps": null, "dns": { "ttl": null }, "new": null,
         "thresholds": { "http_req_failed": [{ "threshold": "rate\u003c0.1", "abortOnFail": true, "delayAbortEval": null }] }"#;
