@@ -38,8 +38,10 @@ mod replay;
 mod section;
 mod segments;
 mod service_messages;
+mod stamp;
 pub mod subject_table;
 mod trials;
+mod url_secrets;
 mod user;
 mod validate;
 mod volume;
@@ -73,6 +75,7 @@ pub use queuebench_messages::spelling::did_you_mean;
 pub use queuebench_messages::trace::{Recording, Trace, TraceFormat, TraceRecord, TraceSource};
 pub use section::ProfileSection;
 pub use segments::CATCH_UP_MAX;
+pub use url_secrets::{hide_in_url, is_of_http};
 pub use user::{Think, User};
 pub use workload::Workload;
 pub use workloads::Among;
@@ -233,7 +236,7 @@ impl Profile {
         let mut profile: Self =
             toml::from_str(text).map_err(|error| ProfileError::from_toml(origin, text, &error))?;
         profile.source = error::Source::new(origin, text);
-        let sets_keys = profile.source.has("workload", "keys");
+        let sets_keys = profile.source.has(&["workload", "keys"]);
         // A trace that `payload` names by its path alone becomes the table `[workload.trace]`.
         profile.workload.adopt_trace(sets_keys);
         profile.adopt_traces_of_workloads();
@@ -308,7 +311,7 @@ impl Profile {
     /// the user has named the field in `[workload.trace]`, its absence stays an error.
     fn drop_keys_that_trace_lacks(&mut self, remark: &mut dyn FnMut(&str)) {
         let Some(trace) = &mut self.workload.trace else { return };
-        if self.source.has("workload", "trace") || !trace.lacks_key() {
+        if self.source.has(&["workload", "trace"]) || !trace.lacks_key() {
             return;
         }
         remark(&format!(

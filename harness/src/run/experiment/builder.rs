@@ -12,7 +12,7 @@ use super::load::LoadOptions;
 use super::point::Point;
 use super::servers::Sources;
 use super::usage::{Remarks, Usage};
-use super::{checks, scenario, workers};
+use super::{checks, scenario, targets, workers};
 
 /// The name of a changed load is at most this many bytes of the profile's name, followed by a hash.
 const NAME_START_BYTES: usize = 33;
@@ -65,6 +65,12 @@ impl PointBuilder<'_> {
         self.place_named_faults(&mut profile);
         assignment::apply(&[set_in_faults, swept_in_faults].concat(), &mut profile, &mut subjects)?;
 
+        let has_own_stamp = keys.iter().any(|assignment| assignment.key.rsplit('.').next() == Some("stamp"));
+        if !has_own_stamp
+            && subjects.iter().any(|subject| targets::has_topic_of_others(subject, self.sources))
+        {
+            profile.keep_stamp_out_of_own_bodies(self.profile);
+        }
         self.follow_baseline(&mut profile, &mut subjects);
         if let Some(caller) = self.caller {
             caller.apply(&self.load.without_flag(), &mut profile)?;

@@ -81,6 +81,15 @@ pub(super) fn has_foreign_server(subject: &SubjectRequest, sources: &Sources) ->
     has_unknown_server(subject) || subject.parts().iter().any(|part| sources.address_of_part(part).is_some())
 }
 
+/// Whether the subject sends to a topic that the user has named on a server of others, where anybody may read it.
+pub(super) fn has_topic_of_others(subject: &SubjectRequest, sources: &Sources) -> bool {
+    const NAMES: [&str; 4] = ["exchange", "stream", "subject", "topic"];
+    subject.parts().iter().any(|part| {
+        sources.address_of_part(part).is_some()
+            && NAMES.iter().any(|key| part.request.overrides.contains_key(*key))
+    })
+}
+
 /// Whether the subject is a user's client or program that goes to a server of its own choice.
 fn has_unknown_server(subject: &SubjectRequest) -> bool {
     // A test's function may have no server at all, and the test's code says what it calls.

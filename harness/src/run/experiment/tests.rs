@@ -238,3 +238,32 @@ fn replicas_yield_to_a_key_of_the_profile_and_an_address_does_not() {
     assert_eq!(theirs.overrides["at"].as_str(), Some("127.0.0.1:2"));
     assert!(experiment.command.contains(" --headroom 1 "), "{}", experiment.command);
 }
+
+#[test]
+fn the_users_bodies_reach_a_topic_of_others_with_their_stamp_in_a_header() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("order.json"), "{}").unwrap();
+    let file = "{ kind = 'file', path = 'order.json' }";
+    let given = "--at nats=127.0.0.1:1";
+    for (workload, flags, is_in_body) in [
+        (format!("payload = {file}"), format!("{given} --set nats.stream=orders"), false),
+        (format!("payload = {file}, stamp = 'body'"), format!("{given} --set nats.stream=orders"), true),
+        (
+            format!("payload = {file}"),
+            format!("{given} --set nats.stream=orders --set workload.stamp=body"),
+            true,
+        ),
+        ("payload = '64B'".to_owned(), format!("{given} --set nats.stream=orders"), true),
+        (format!("payload = {file}"), given.to_owned(), true),
+    ] {
+        let path = dir.path().join("own.toml");
+        let phase = "phase = [{ name = 'load', model = 'open', rate = '10/s', duration = '1s' }]";
+        std::fs::write(&path, format!("name = 'own'\nworkload = {{ {workload} }}\n{phase}")).unwrap();
+        let experiment = resolve(&format!("--backends nats --profile {} {flags}", path.display())).unwrap();
+        assert_eq!(
+            experiment.points[0].profile.workload.stamp.is_in_body(),
+            is_in_body,
+            "{workload} {flags}"
+        );
+    }
+}

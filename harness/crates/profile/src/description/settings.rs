@@ -69,7 +69,7 @@ fn check_stamp(source: Source<'_>, client: &ClientSettings) -> Result<(), Settin
         return Ok(());
     }
     Err(source.refuse(format!(
-        "{backend} cannot have the stamp in a header; leave out `workload.stamp`, or use a broker whose messages have headers"
+        "{backend} cannot have the stamp in a header; leave it out of this run, or give `workload.stamp = \"body\"`"
     )))
 }
 

@@ -131,16 +131,10 @@ impl Source {
         super::builtin::text(name) == Some(&*self.text)
     }
 
-    /// Whether the text sets `key` in `table` explicitly.
-    pub(super) fn has(&self, table: &str, key: &str) -> bool {
-        let Ok(document) = toml::de::DeTable::parse(&self.text) else { return false };
-        let Some(value) = document.get_ref().get(table) else { return false };
-        value.get_ref().as_table().is_some_and(|table| table.contains_key(key))
-    }
-
-    /// Whether the text sets `key` at its top level, outside all tables.
-    pub(super) fn has_at_top(&self, key: &str) -> bool {
-        toml::de::DeTable::parse(&self.text).is_ok_and(|parsed| parsed.get_ref().contains_key(key))
+    /// Whether the text sets the key at this `path` explicitly.
+    pub(super) fn has(&self, path: &[&str]) -> bool {
+        let Ok(document) = self.text.parse::<toml::Table>() else { return false };
+        path.iter().try_fold(&toml::Value::Table(document), |value, key| value.get(key)).is_some()
     }
 
     /// The key's full path, preceded by file and line if they are known.

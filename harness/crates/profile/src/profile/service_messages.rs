@@ -77,10 +77,10 @@ impl Profile {
     /// keys.
     pub(super) fn take_defaults_of_services(&mut self) {
         let is_built_in = self.source.is_built_in();
-        if is_built_in || !self.source.has_at_top("trials") {
+        if is_built_in || !self.source.has(&["trials"]) {
             self.trials = 1;
         }
-        if self.workload.keys != Keys::Trace && (is_built_in || !self.source.has("workload", "keys")) {
+        if self.workload.keys != Keys::Trace && (is_built_in || !self.source.has(&["workload", "keys"])) {
             self.workload.keys = Keys::None;
         }
     }

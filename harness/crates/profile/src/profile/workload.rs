@@ -45,8 +45,9 @@ pub struct Workload {
     /// `unique` or `none`: whether messages carry an id for deduplication. Default `unique` if the broker deduplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_ids: Option<MessageIds>,
-    /// Where a message carries its sequence number, due time and checksum. With `body` (default) they are its first 48 bytes.
-    /// With `header` they are in the header `qb-stamp`, and the body stays as it is; PostgreSQL cannot do that.
+    /// Where a message carries its sequence number, due time and checksum. With `body` they are its first 48 bytes.
+    /// With `header` they are in the header `qb-stamp`, and the body stays as it is; PostgreSQL cannot do that. Default `body`,
+    /// but `header` if the bodies of a file or a trace go to a topic that you name on your own broker.
     #[serde(default, skip_serializing_if = "Stamp::is_in_body")]
     pub stamp: Stamp,
     /// The table `[workload.trace]`: a recorded trace, for `payload`, `keys` and `rate` to refer to.
