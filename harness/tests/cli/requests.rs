@@ -26,7 +26,9 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
-use crate::{Folder, assert_exit, assert_fails, command, page, record, text, with_profile, words};
+use crate::{
+    Folder, assert_exit, assert_fails, command, files_with, page, record, text, with_profile, words,
+};
 
 /// So few streams on a connection of HTTP/2 that a slow server needs several.
 const STREAMS: u32 = 8;
@@ -293,25 +295,78 @@ fn a_search_takes_the_service_of_a_profile_and_begins_at_its_rate() {
 }
 
 #[test]
-fn a_server_with_tls_is_checked_and_speaks_http2() {
-    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).unwrap();
+fn a_server_with_tls_is_checked_and_speaks_http2_unless_that_is_turned_down() {
+    // As that of `openssl req -x509`, its certificate is marked as an authority.
+    let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = parameters.self_signed(&key).unwrap();
     #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![certified.cert.der().clone()], key)
+        .with_single_cert(
+            vec![certificate.der().clone()],
+            PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
+        )
         .unwrap();
-    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let shop = Shop::start(Some(Arc::new(config).into()), async |_, _| StatusCode::OK.into_response());
     let url = format!("https://{}/", shop.address);
     assert_fails(&shop.load_url(&url, "--duration 1s", &[]), 2, "SSL_CERT_FILE");
 
-    std::fs::write(shop.dir.path().join("ca.pem"), certified.cert.pem()).unwrap();
-    assert_exit(&shop.load_url(&url, "--duration 1s", &[("SSL_CERT_FILE", "ca.pem")]), 0);
-    let requests = shop.requests.lock().unwrap();
-    assert_eq!((requests.len(), requests[0].0.version), (50, Version::HTTP_2));
+    std::fs::write(shop.dir.path().join("ca.pem"), certificate.pem()).unwrap();
+    for flags in ["--duration 200ms", "--duration 200ms --http1"] {
+        assert_exit(&shop.load_url(&url, flags, &[("SSL_CERT_FILE", "ca.pem")]), 0);
+    }
+    let versions = Vec::from_iter(shop.requests.lock().unwrap().iter().map(|(head, _)| head.version));
+    assert_eq!(versions, [[Version::HTTP_2; 10], [Version::HTTP_11; 10]].concat());
+}
+
+#[test]
+fn the_secrets_of_a_url_reach_its_server_and_no_file() {
+    let shop = Shop::accepting(Duration::ZERO);
+    let path = "/hooks/q8Zx0a9sd8f7?code=hunter";
+    let url = format!("http://{}{path}", shop.address);
+    let run = |line: &str| command(shop.dir.path(), &words(line)).output().unwrap();
+    let again = "run reports/runs/latest/profile.toml";
+    assert_exit(&shop.load_url(&url, "--duration 100ms --header Cookie=a=1 --header Cookie=b=2", &[]), 0);
+    assert_eq!(shop.requests.lock().unwrap()[0].0.headers["cookie"], "a=1; b=2");
+    assert!(page(shop.dir.path()).contains("***?code=***"));
+    assert_fails(&run(again), 2, "has ***, which stands for a value");
+
+    // A profile's own file gives its URL to a repeated run.
+    let profile = format!(
+        "name = 'shop'\nworkload.message = 'quick.toml'\nsubjects.shop = {{ backend = 'service', url = '{url}' }}\n\
+         phase = [{{ name = 'day', model = 'open', rate = '50/s', duration = '100ms' }}]"
+    );
+    std::fs::write(shop.dir.path().join("shop.toml"), profile).unwrap();
+    assert_exit(&run("run shop.toml"), 0);
+    assert_fails(&run(again), 2, "add --trust-profile");
+    assert_exit(&run(&format!("{again} --trust-profile")), 0);
+    let paths = Vec::from_iter(shop.requests.lock().unwrap().iter().map(|(head, _)| head.uri.to_string()));
+    assert_eq!(paths, [path; 15]);
+    for secret in ["q8Zx0a9sd8f7", "q8zx0a9sd8f7", "hunter"] {
+        assert_eq!(files_with(&shop.dir.path().join("reports"), secret), Vec::<std::path::PathBuf>::new());
+    }
+}
+
+#[test]
+fn a_token_that_expires_is_named_and_is_no_outage() {
+    let shop = Shop::start(None, async |number, _| {
+        if number <= 25 { StatusCode::ACCEPTED } else { StatusCode::UNAUTHORIZED }.into_response()
+    });
+    let run = shop.load("--duration 4s");
+    assert_exit(&run, 1);
+    let said = words(&text(&run.stdout)).join(" ");
+    assert!(said.contains("so the token has expired") && !said.contains("unavailable"), "{said}");
+
+    shop.requests.lock().unwrap().clear();
+    let judged = shop.load("--duration 4s --slo p99<60s");
+    assert_exit(&judged, 3);
+    let said = words(&text(&judged.stdout)).join(" ");
+    assert!(!said.contains("misses") && !said.contains("does not keep up"), "{said}");
 }
 
 #[test]

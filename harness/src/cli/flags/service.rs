@@ -31,6 +31,9 @@ pub(crate) struct ServiceFlags {
     /// that id
     #[arg(long, value_name = "PLACE", requires_all = ["url", "results"])]
     id_from: Option<IdPlace>,
+    /// Speak only HTTP/1.1, also with TLS
+    #[arg(long, requires = "url", conflicts_with = "http2")]
+    http1: bool,
     /// Speak only HTTP/2, also without TLS [default: HTTP/1.1, or with TLS what the server prefers]
     #[arg(long, requires = "url")]
     http2: bool,
@@ -96,15 +99,16 @@ impl ServiceFlags {
         let message = MessageSource {
             path: self.message,
             key: self.key,
-            headers: self.header.into_iter().collect(),
             fill_binary: self.fill_binary,
+            ..MessageSource::default()
         };
         let settings = [
             text("to", self.to),
             text("url", self.url),
             text("method", self.method),
             text("id_from", self.id_from),
-            self.http2.then(|| Assignment::new("http2", true.into(), Origin::Flag)),
+            switch("http1", self.http1),
+            switch("http2", self.http2),
             count("connections", self.connections.map(NonZeroU32::from)),
             text("auth_header", self.auth_header),
             text("field", self.field),
@@ -121,6 +125,7 @@ impl ServiceFlags {
         ServiceOptions {
             settings: settings.into_iter().flatten().collect(),
             message,
+            headers: self.header,
             drain_deadline: text("drain_deadline", self.drain_deadline),
         }
     }
@@ -138,6 +143,11 @@ fn list(key: &str, given: &[impl ToString]) -> Option<Assignment> {
     }
     let items = given.iter().map(|item| item.to_string().into()).collect();
     Some(Assignment::new(key, Value::Array(items), Origin::Flag))
+}
+
+/// The same for a key that is on or off.
+fn switch(key: &str, is_given: bool) -> Option<Assignment> {
+    if is_given { Some(Assignment::new(key, true.into(), Origin::Flag)) } else { None }
 }
 
 /// The same for a key that takes a number.

@@ -1,7 +1,7 @@
 //! Hides secrets in a record. Records are meant to be shared, and a profile may hold credentials.
 
 pub(super) use queuebench_harness::profile::HIDDEN;
-use queuebench_harness::profile::{EXPECT, Profile, is_credential};
+use queuebench_harness::profile::{EXPECT, Profile, hide_in_url, is_credential, is_of_http};
 use queuebench_harness::subject::Deployment;
 use queuebench_testcontainers::External;
 use serde_json::Value;
@@ -175,6 +175,19 @@ fn mask_in(value: &mut Value) {
     }
 }
 
+/// Hides what may be a secret in the path and query of one or several URLs of HTTP.
+fn hide_in_urls(value: &mut Value) {
+    match value {
+        Value::Array(items) => {
+            for item in items {
+                hide_in_urls(item);
+            }
+        }
+        Value::String(url) => *url = hide_in_url(url),
+        _ => {}
+    }
+}
+
 /// Hides the secrets in `value`, at any depth: whole values under a secret's key, and the log-ins in addresses.
 /// `is_secret` says that the key of `value` itself names a secret.
 fn hide_in(value: &mut Value, is_secret: bool) {
@@ -191,6 +204,9 @@ fn hide_in(value: &mut Value, is_secret: bool) {
                 if key == EXPECT {
                     continue;
                 }
+                if key.rsplit('.').next() == Some("url") {
+                    hide_in_urls(value);
+                }
                 if key == Deployment::SERVER_SETTINGS {
                     mask_in(value);
                 }
@@ -203,6 +219,8 @@ fn hide_in(value: &mut Value, is_secret: bool) {
             }
         }
         Value::String(_) | Value::Number(_) if is_secret => *value = HIDDEN.into(),
+        // A URL of HTTP has lost its secrets in `hide_in_urls`, and must keep its placeholders.
+        Value::String(text) if is_of_http(text) && !text.contains('@') && *text == hide_in_url(text) => {}
         // Such a text may be an address with a log-in or with secret parameters, which `shown` hides.
         Value::String(text) if text.contains(['@', '?', '=']) => *text = External::at(text.as_str()).shown(),
         _ => {}

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use queuebench_harness::profile::{MessageSource, Profile};
+use queuebench_harness::profile::{MessageSource, Profile, hide_in_url};
 use queuebench_harness::subject::service::{ServiceConfig, show};
 use queuebench_harness::subject::{Backend, SubjectRequest};
 use queuebench_harness::units::Span;
@@ -44,8 +44,10 @@ const NEXT_COMMIT: Duration = Duration::from_secs(75);
 pub(crate) struct ServiceOptions {
     /// The keys of the service, in the order in which a command has their flags.
     pub(crate) settings: Vec<Assignment>,
-    /// The value of `workload.message`, which four flags make up.
+    /// The value of `workload.message`, which four flags make up. It lacks the headers.
     pub(crate) message: MessageSource,
+    /// Each `--header`, with its name.
+    pub(crate) headers: Vec<(String, String)>,
     pub(crate) drain_deadline: Option<Assignment>,
 }
 
@@ -67,7 +69,7 @@ impl ServiceOptions {
             }
         };
         profile.make_room_for_message();
-        let message = Value::try_from(&self.message)?;
+        let message = Value::try_from(self.message()?)?;
         let mut assignments =
             vec![Assignment::new("workload.message", message, Origin::OtherFlag("message"))];
         assignments.extend(self.drain_deadline.clone());
@@ -81,6 +83,25 @@ impl ServiceOptions {
         }
         profile.check()?;
         Ok(profile)
+    }
+
+    /// The messages with their headers. HTTP takes the values of a repeated header as one list (RFC 9110, 5.3).
+    fn message(&self) -> Result<MessageSource, Usage> {
+        let mut message = self.message.clone();
+        for (name, value) in &self.headers {
+            let Some(earlier) = message.headers.get_mut(name) else {
+                message.headers.insert(name.clone(), value.clone());
+                continue;
+            };
+            if self.setting("url").is_none() {
+                return Err(Usage::new(format!(
+                    "--header gives {name:?} twice; a message has one value for it"
+                )));
+            }
+            earlier.push_str(if name.eq_ignore_ascii_case("cookie") { "; " } else { ", " });
+            earlier.push_str(value);
+        }
+        Ok(message)
     }
 
     /// Drafts a run that sends load to the service. `name` is the profile's name if the user gave one.
@@ -102,7 +123,7 @@ impl ServiceOptions {
                 return Err(Usage::new(format!("--{flag} {reason}")).into());
             }
         }
-        Ok(Draft::rounds(COMPARED, vec![subject], profile, self.command(name)))
+        Ok(Draft::rounds(COMPARED, vec![subject], profile, self.command(name)?))
     }
 
     /// Makes the subject that stands for the service, from its broker and the flags.
@@ -134,13 +155,17 @@ impl ServiceOptions {
         self.settings.iter().find(|setting| setting.key == key).map(|setting| setting.text.as_str())
     }
 
-    /// Returns the `load` command that repeats the run, with the credentials in its headers hidden.
-    fn command(&self, profile: Option<&str>) -> String {
+    /// Returns the `load` command that repeats the run, without the secrets in its headers and its URL.
+    fn command(&self, profile: Option<&str>) -> Result<String, Usage> {
         let mut command = "load".to_owned();
         for setting in &self.settings {
-            command += &setting.flag_words();
+            command += &if setting.key == "url" {
+                flag("url", &hide_in_url(&setting.text))
+            } else {
+                setting.flag_words()
+            };
         }
-        let MessageSource { path, key, headers, fill_binary } = self.message.masked(secrets::HIDDEN);
+        let MessageSource { path, key, headers, fill_binary } = self.message()?.masked(secrets::HIDDEN);
         if let Some(path) = path {
             command += &flag("message", &path.display().to_string());
         }
@@ -159,15 +184,16 @@ impl ServiceOptions {
         if fill_binary {
             command += " --fill-binary";
         }
-        command
+        Ok(command)
     }
 
     /// Names the subject after the URL's path, the consumer group or the destination, in characters that a gate can spell.
     fn subject_name(&self) -> String {
-        let path = match self.setting("url") {
+        let url = self.setting("url").map(hide_in_url);
+        let path = match &url {
             Some(url) => {
                 let segments = url.split('?').next().unwrap_or_default().split('/').skip(3);
-                segments.filter(|segment| !segment.is_empty() && !segment.contains("{{")).last()
+                segments.filter(|segment| !segment.is_empty() && !segment.contains(['{', '*'])).last()
             }
             None => self.setting("group").or(self.setting("to")),
         };

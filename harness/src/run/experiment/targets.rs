@@ -1,6 +1,7 @@
 //! Tells the user which servers get the load: each that is not ours, and each variable that chose none.
 
 use indexmap::IndexSet;
+use queuebench_harness::profile::hide_in_url;
 use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_testcontainers::{External, Server};
 use serde_json::Value;
@@ -30,7 +31,7 @@ fn line_of_foreign_servers(
             }
         }
         if let Some(url) = subject.service().and_then(|service| service.url) {
-            servers.insert(url);
+            servers.insert(hide_in_url(&url));
         } else if has_unknown_server(subject) {
             let name = &subject.name;
             servers.insert(match Deployment::from_request(subject).at {

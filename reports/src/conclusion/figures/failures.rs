@@ -17,7 +17,7 @@ pub(in crate::conclusion) struct Failures {
     /// Summed over the consumer groups, as is the next.
     pub(super) undelivered: u64,
     pub(super) dead_letters: u64,
-    /// Among the unsent and undelivered: those that we may have held back, or that were done where we could not see it.
+    /// Those among them that we may have held back, that had an expired token, or that were done where we could not see it.
     pub(super) unproven: u64,
     pub(super) left_out: u64,
     /// How often each message is counted here: once for each consumer group, or once where a figure ends at the response.
@@ -58,11 +58,12 @@ impl Figures<'_> {
         }
         let is_busy = phase.is_disturbed() && self.kind.sees_its_work;
         let may_be_ours = is_busy || phase.load_verdict == LoadVerdict::GeneratorLimited;
+        let held_back = if may_be_ours { phase.unsent } else { 0 };
         Failures {
             refused,
             unanswered: without_answer,
             unsent: phase.unsent,
-            unproven: if may_be_ours { phase.unsent } else { 0 },
+            unproven: held_back + refused.min(trial.refused_after_expiry()),
             left_out: phase.errors + phase.unknown - refused - without_answer,
             copies: 1,
             due: phase.ended() + phase.unsent,

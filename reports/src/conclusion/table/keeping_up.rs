@@ -107,8 +107,9 @@ fn judge(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp>
         service.http.is_some() && service.results.is_none() && service.has_gap && service.may_be_done
     });
     let is_excused = is_excused || lacks_input && found.shortfall == Some(Shortfall::Consumers);
+    let has_expired = found.kept_up == KeptUp::No && trial.refused_after_expiry() > 0;
     let is_unproven = found.kept_up == KeptUp::Yes && trial.is_broken() && trial.delivery.lost > 0;
-    Some(if is_excused || is_unproven { not_decided(found) } else { found })
+    Some(if is_excused || has_expired || is_unproven { not_decided(found) } else { found })
 }
 
 fn not_decided(found: KeepingUp) -> KeepingUp {

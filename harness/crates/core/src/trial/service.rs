@@ -191,6 +191,11 @@ impl Seen {
             }
             tally.blame_bound(trial);
             self.gaps.extend(tally.gap());
+            if let Some(expiry) = tally.expired_token() {
+                self.gaps.push(expiry);
+                // The search for outages would take the refusals for one.
+                trial.message_times = None;
+            }
             self.figures.http = Some(tally.figures());
         }
         self.add_to(trial, &service.config, &service.under_way, profile);

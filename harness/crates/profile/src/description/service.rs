@@ -15,7 +15,7 @@ use super::settings::configure_from;
 use super::{
     Backend, ClientSettings, Configured, Deployment, Endpoints, Kind, SettingsError, SubjectRequest,
 };
-use crate::profile::{Consumers, MessageOutline, Model, Profile, placeholder_in};
+use crate::profile::{Consumers, MessageOutline, Model, Profile, hide_in_url, placeholder_in};
 
 mod place;
 mod request;
@@ -76,6 +76,8 @@ pub struct ServiceConfig {
     method: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_from: Option<IdPlace>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub http1: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub http2: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -177,7 +179,7 @@ impl ServiceConfig {
     /// Where the messages go, like ``the topic `orders` of kafka``.
     pub fn entrance(&self) -> String {
         match (&self.url, &self.server) {
-            (Some(url), _) => format!("{} {url}", self.method()),
+            (Some(url), _) => format!("{} {}", self.method(), hide_in_url(url)),
             (None, server) => {
                 format!(
                     "the {} `{}` of {}",

@@ -1,4 +1,4 @@
-//! The values of messages and results that stand in a profile file itself: a service's key, headers and `expect`.
+//! The values of messages and results that stand in a profile file itself: a service's key, headers, `expect` and `url`.
 //!
 //! A run's files have `***` in their place. An `[[input]]` names the profile file that *gives* them, so a repeated run reads
 //! them from there. A value that the user typed in the command is given by no file, and stays.
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use indexmap::IndexMap;
 
-use super::{InputFile, Profile, ProfileError, RunnerFiles, placeholder_in, text};
+use super::{InputFile, Profile, ProfileError, RunnerFiles, hide_in_url, placeholder_in, text};
 
 /// What a run's files have in place of a value or a credential.
 pub const HIDDEN: &str = "***";
@@ -31,7 +31,7 @@ pub fn hide_expectation(expectation: &str) -> String {
 }
 
 /// Hides the text of a key or a header. Its placeholders stay, since they tell how the messages differ.
-fn hide_template(template: &str) -> String {
+pub(super) fn hide_template(template: &str) -> String {
     let mut hidden = String::new();
     let mut rest = template;
     while let Some(placeholder) = placeholder_in(rest) {
@@ -46,6 +46,20 @@ fn hide_template(template: &str) -> String {
         hidden.push_str(HIDDEN);
     }
     hidden
+}
+
+/// Adds the one or several `expectations` of a subject to `values`.
+fn add_expectations<'a>(subject: &str, expectations: &'a mut toml::Value, values: &mut Vec<InlineValue<'a>>) {
+    let expectations = match expectations {
+        toml::Value::Array(several) => several.as_mut_slice(),
+        one => std::slice::from_mut(one),
+    };
+    for (number, expectation) in (1_usize..).zip(expectations) {
+        if let toml::Value::String(text) = expectation {
+            let name = format!("subjects.{subject}.{EXPECT}.{number}");
+            values.push(InlineValue { name, text, hide: hide_expectation });
+        }
+    }
 }
 
 impl InlineValue<'_> {
@@ -95,15 +109,17 @@ impl Profile {
             }
         }
         for (subject, table) in &mut self.subjects {
-            let expectations = match table.get_mut(EXPECT) {
-                Some(toml::Value::Array(several)) => several.as_mut_slice(),
-                Some(one) => std::slice::from_mut(one),
-                None => continue,
-            };
-            for (number, expectation) in (1_usize..).zip(expectations) {
-                if let toml::Value::String(text) = expectation {
-                    let name = format!("subjects.{subject}.{EXPECT}.{number}");
-                    values.push(InlineValue { name, text, hide: hide_expectation });
+            for (key, value) in table.iter_mut() {
+                if key == EXPECT {
+                    add_expectations(subject, value, &mut values);
+                } else if key == "url"
+                    && let toml::Value::String(text) = value
+                {
+                    values.push(InlineValue {
+                        name: format!("subjects.{subject}.url"),
+                        text,
+                        hide: hide_in_url,
+                    });
                 }
             }
         }

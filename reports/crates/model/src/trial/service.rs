@@ -57,6 +57,15 @@ pub struct HttpFigures {
     pub without_id: u64,
     /// How often a request was sent again, because HTTP/2 proved that the server had not processed it.
     pub repeats: u64,
+    /// The requests at the trial's end that got the status 401, because the token had expired.
+    pub after_expiry: u64,
+}
+
+impl Trial {
+    /// The requests that a service refused because our token had expired.
+    pub fn refused_after_expiry(&self) -> u64 {
+        self.service.as_ref().and_then(|service| service.http.as_ref()).map_or(0, |http| http.after_expiry)
+    }
 }
 
 impl HttpFigures {
@@ -70,6 +79,7 @@ impl HttpFigures {
         self.disconnected += other.disconnected;
         self.without_id += other.without_id;
         self.repeats += other.repeats;
+        self.after_expiry += other.after_expiry;
         self
     }
 }

@@ -49,21 +49,44 @@ impl GivenIds {
     }
 }
 
-/// An id may be written as a link, like `/orders/17`, on one side only. So a link stands for its last segment.
+/// An id may be written as a link, like `/orders/17`, on one side only. So a link stands for the id in it.
 ///
 /// The highest bit stays clear, since a search takes one more than a number as its end.
 fn fingerprint(id: &[u8]) -> u64 {
-    let mut id = id.trim_ascii();
-    if id.starts_with(b"/") || id.starts_with(b"http://") || id.starts_with(b"https://") {
-        let path = id.split(|byte| *byte == b'?').next().unwrap_or(id);
-        id = path.rsplit(|byte| *byte == b'/').find(|segment| !segment.is_empty()).unwrap_or(id);
-    }
-    xxh3_64(id) >> 1
+    let id = id.trim_ascii();
+    let is_link = id.starts_with(b"/") || id.starts_with(b"http://") || id.starts_with(b"https://");
+    xxh3_64(if is_link { id_in_link(id) } else { id }) >> 1
+}
+
+/// The `17` of `jobs/17`, `/jobs/17/status` and `/status?job=17`. Otherwise it is the last segment.
+pub(super) fn id_in_link(link: &[u8]) -> &[u8] {
+    let Ok(text) = str::from_utf8(link) else { return link };
+    let text = text.trim().split('#').next().unwrap_or_default();
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    let path = match path.split_once("://") {
+        Some((_, rest)) => rest.split_once('/').map_or("", |(_server, path)| path),
+        None => path,
+    };
+    let mut segments = path.rsplit('/').filter(|segment| !segment.is_empty());
+    let last = segments.next().map(|segment| segment.trim_end_matches(".json"));
+    let only_value = query.split_once('=').map(|(_, value)| value).filter(|value| !value.contains('&'));
+    let id = [last, segments.next(), only_value].into_iter().flatten().find(|part| !is_word(part));
+    id.or(last).unwrap_or(text).as_bytes()
+}
+
+/// Whether a segment reads like the name of a route: `status`, `job-state` or `v2`.
+fn is_word(segment: &str) -> bool {
+    let is_version = segment.strip_prefix('v').is_some_and(|number| number.parse::<u8>().is_ok());
+    is_version || segment.bytes().all(|letter| letter.is_ascii_lowercase() || b"-_.".contains(&letter))
 }
 
 /// Visits the fingerprint of all that may be an id in `text`: the whole of it, and each long word.
 pub(super) fn candidates(text: &[u8], visit: &mut dyn FnMut(u64)) {
     visit(fingerprint(text));
+    // A relative link, like `jobs/17`.
+    if text.first().is_some_and(u8::is_ascii_lowercase) && text.contains(&b'/') && !text.contains(&b':') {
+        visit(fingerprint(id_in_link(text)));
+    }
     long_candidates(text, visit);
 }
 
@@ -91,6 +114,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_link_stands_for_the_id_in_it() {
+        for link in [
+            "17",
+            "jobs/17",
+            "/jobs/17.json",
+            "../jobs/17/",
+            "/v1/jobs/17/status",
+            "https://a:1/jobs/17?view=2#top",
+            "/v1/status?job=17",
+        ] {
+            assert_eq!(id_in_link(link.as_bytes()), b"17", "{link}");
+        }
+        for link in ["/shops/42/jobs/import", "http://10.0.0.1/import", "/v2/import?view=short"] {
+            assert_eq!(id_in_link(link.as_bytes()), b"import", "{link}");
+        }
+    }
 
     #[test]
     fn a_short_id_must_be_a_whole_value() {

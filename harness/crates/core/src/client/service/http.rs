@@ -27,6 +27,7 @@ use crate::description::service::{IdPlace, NAME, ServiceConfig};
 use crate::profile::Values;
 
 mod connect;
+mod idle;
 mod pool;
 mod reply;
 mod tally;
@@ -67,7 +68,7 @@ impl Endpoint {
         let requests = config.requests().map_err(|(key, reason)| anyhow::anyhow!("`{key}` {reason}"))?;
         let template = requests.ok_or_else(|| anyhow::anyhow!("a service needs a broker or a `url`"))?;
         Ok(Self {
-            connector: Arc::new(Connector::new(&template.origin, config.http2)?),
+            connector: Arc::new(Connector::new(&template.origin, config)?),
             tally: Mutex::new(Tally::new(config.id_from.clone())),
             template,
             id_from: config.id_from.clone(),
@@ -91,7 +92,8 @@ impl Endpoint {
             && !given.add(id, self.under_way.ids.number(sent))
         {
             self.fail(
-                "two responses have the same id, so their results cannot be told apart; check `id_from`",
+                "two responses have the same id, so their results cannot be told apart; check `id_from`. Of a link, the id is \
+                 its last segment, the one before a last word like `status`, or else the only value of its query",
             );
         }
         if is_accepted && let Some(accepted) = &self.accepted {
@@ -128,7 +130,7 @@ impl Endpoint {
 /// Says why the service's `url` cannot be reached.
 pub async fn check_url(config: &ServiceConfig) -> Result<(), String> {
     let Ok(Some(template)) = config.requests() else { return Ok(()) };
-    let connected = match Connector::new(&template.origin, config.http2) {
+    let connected = match Connector::new(&template.origin, config) {
         Ok(connector) => connector.connect().await.map(drop),
         Err(error) => Err(error),
     };

@@ -8,9 +8,7 @@ use hyper::http::uri::{Authority, Scheme};
 use queuebench_messages::request::{Origin, RequestTemplate};
 
 use super::{IdPlace, KeyProblem, ServiceConfig, refuse, sends_keys};
-use crate::profile::{
-    MessageOutline, PathTemplate, Profile, Values, first_id, is_credential, placeholder_in,
-};
+use crate::profile::{HIDDEN, MessageOutline, PathTemplate, Profile, Values, first_id, placeholder_in};
 
 /// The variable with the token of each request.
 pub const TOKEN_VARIABLE: &str = "QUEUEBENCH_HTTP_TOKEN";
@@ -59,6 +57,7 @@ impl ServiceConfig {
             let given = [
                 ("method", self.method.is_some()),
                 ("id_from", self.id_from.is_some()),
+                ("http1", self.http1),
                 ("http2", self.http2),
                 ("connections", self.connections.is_some()),
                 ("auth_header", self.auth_header.is_some()),
@@ -66,6 +65,9 @@ impl ServiceConfig {
             let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
             return refuse(key, "is for requests, so it needs a `url`");
         };
+        if self.http1 && self.http2 {
+            return refuse("http1", "does not go with `http2`");
+        }
         if sends_keys(profile) {
             return refuse(
                 "url",
@@ -155,14 +157,13 @@ fn split_url(url: &str) -> Result<(Origin, PathTemplate), String> {
             "has one server for all messages, so {placeholder} can stand only in its path or query"
         ));
     }
-    let query = path.split_once('?').map_or("", |(_, query)| query);
-    let mut parameters = query.split('&').filter_map(|pair| pair.split_once('='));
-    if server.contains('@')
-        || parameters.any(|(name, value)| is_credential(name) && placeholder_in(value) != Some(value))
-    {
+    if server.contains('@') {
         return Err(format!(
-            "has a credential, which the run's files would keep; put it into {TOKEN_VARIABLE}"
+            "has a log-in before its host; put a token into {TOKEN_VARIABLE}, or give a header"
         ));
+    }
+    if path.contains(HIDDEN) {
+        return Err(format!("has {HIDDEN}, which stands for a value that a run did not keep; put it back"));
     }
     let has_valid_port =
         |authority: &Authority| authority.port().is_some() || authority.host() == authority.as_str();
@@ -202,7 +203,7 @@ mod tests {
             ("http://localhost:80800/", "no valid host and port"),
             ("http://{{id}}.localhost/", "only in its path or query"),
             ("http://me:secret@localhost/", TOKEN_VARIABLE),
-            ("http://localhost/?api_key=secret", TOKEN_VARIABLE),
+            ("http://localhost/?api_key=***", "put it back"),
             ("http://localhost/{{ID}}", "is no placeholder"),
         ] {
             let error = split_url(url).unwrap_err();

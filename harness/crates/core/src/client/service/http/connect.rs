@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -9,16 +10,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
+use hyper::Version;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use queuebench_messages::request::Origin;
 use queuebench_queue::redis::Tls;
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::clock::Nanos;
+use super::idle::Idle;
+use crate::clock;
+use crate::description::service::ServiceConfig;
 
 /// It lets a lost SYN be sent again twice.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
@@ -40,8 +45,7 @@ pub(super) enum Connection {
 pub(super) struct Exclusive {
     pub(super) sender: http1::SendRequest<Full<Bytes>>,
     pub(super) driver: Driver,
-    /// From then on a request might arrive after the server has closed it. `None` if the server announces no such time.
-    pub(super) expires: Option<Nanos>,
+    pub(super) idle: Idle,
 }
 
 /// Does the reading and writing of a connection of HTTP/1.1 in the task of its request. With a task of its own, each request
@@ -75,17 +79,24 @@ pub(super) struct Multiplexed {
 pub(super) struct Connector {
     pub(super) origin: Origin,
     tls: Option<TlsConnector>,
-    /// Whether the user has said that the server speaks HTTP/2.
-    knows_http2: bool,
+    /// The only version that the user allows. With `None`, a server with TLS chooses.
+    version: Option<Version>,
     /// How many requests the first connection of HTTP/2 could carry at once. Later ones begin with that, so that none
     /// has to wait for its server's settings under load.
     first_streams: OnceLock<usize>,
 }
 
 impl Connector {
-    pub(super) fn new(origin: &Origin, knows_http2: bool) -> io::Result<Self> {
+    pub(super) fn new(origin: &Origin, config: &ServiceConfig) -> io::Result<Self> {
+        let version = if config.http1 {
+            Some(Version::HTTP_11)
+        } else if config.http2 {
+            Some(Version::HTTP_2)
+        } else {
+            None
+        };
         let tls = if origin.is_encrypted() { Some(Tls::default().connector()?) } else { None };
-        Ok(Self { origin: origin.clone(), tls, knows_http2, first_streams: OnceLock::new() })
+        Ok(Self { origin: origin.clone(), tls, version, first_streams: OnceLock::new() })
     }
 
     /// Opens a connection. One of HTTP/2 runs on the caller's runtime until its sender is dropped.
@@ -101,7 +112,11 @@ impl Connector {
             return Ok(Connection::Http2(Arc::new(self.multiplex(stream).await?)));
         }
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        Ok(Connection::Http1(Exclusive { sender, driver: Driver(Some(Box::pin(connection))), expires: None }))
+        Ok(Connection::Http1(Exclusive {
+            sender,
+            driver: Driver(Some(Box::pin(connection))),
+            idle: Idle::since(clock::now()),
+        }))
     }
 
     /// Begins HTTP/2. A server refuses the streams beyond its limit, so the first connection waits to learn that.
@@ -130,18 +145,54 @@ impl Connector {
 
     /// Also returns whether the stream is for HTTP/2.
     async fn stream(&self) -> io::Result<(Box<dyn Stream>, bool)> {
-        let plain = TcpStream::connect((self.origin.host(), self.origin.port())).await?;
+        let knows_http2 = self.version == Some(Version::HTTP_2);
+        let plain = connect_to_any(lookup_host((self.origin.host(), self.origin.port())).await?).await?;
         plain.set_nodelay(true)?;
-        let Some(tls) = &self.tls else { return Ok((Box::new(plain), self.knows_http2)) };
+        let Some(tls) = &self.tls else { return Ok((Box::new(plain), knows_http2)) };
         let name = ServerName::try_from(self.origin.host().to_owned()).map_err(io::Error::other)?;
-        let mut protocols = vec![b"h2".to_vec()];
-        if !self.knows_http2 {
-            protocols.push(b"http/1.1".to_vec());
+        let mut protocols = Vec::new();
+        for (version, name) in [(Version::HTTP_2, "h2"), (Version::HTTP_11, "http/1.1")] {
+            if self.version.is_none_or(|only| only == version) {
+                protocols.push(name.into());
+            }
         }
         let encrypted = tls.with_alpn(protocols).connect(name, plain).await.map_err(|error| {
             io::Error::other(format!("TLS failed ({error}). SSL_CERT_FILE names an authority of your own"))
         })?;
-        let is_http2 = self.knows_http2 || encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
+        let is_http2 = knows_http2 || encrypted.get_ref().1.alpn_protocol() == Some(b"h2");
         Ok((Box::new(encrypted), is_http2))
     }
+}
+
+/// Tries each of a host's `addresses`. If all fail, a shortage of this machine is the error, and else the first failure.
+async fn connect_to_any(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream> {
+    let mut failures = Vec::new();
+    let mut without_route = None;
+    for address in addresses {
+        match TcpStream::connect(address).await {
+            Ok(stream) => return Ok(stream),
+            // Where IPv6 is off, `::1` gives the same error as a lack of ports.
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable && !has_route(address) => {
+                without_route = Some(io::Error::other(format!("this machine has no route to {address}")));
+            }
+            Err(error) => failures.push(error),
+        }
+    }
+    failures.sort_by_key(|error| !is_our_shortage(error));
+    Err(failures
+        .into_iter()
+        .next()
+        .or(without_route)
+        .unwrap_or_else(|| io::Error::other("its host has no address")))
+}
+
+/// Connecting a socket of UDP sends nothing, and takes no port of TCP.
+fn has_route(address: SocketAddr) -> bool {
+    let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    UdpSocket::bind(SocketAddr::new(any, 0)).and_then(|socket| socket.connect(address)).is_ok()
+}
+
+/// Whether this machine has run out of files or of ports.
+pub(super) fn is_our_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::ADDRNOTAVAIL))
 }

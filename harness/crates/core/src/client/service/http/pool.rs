@@ -6,14 +6,13 @@ use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
-use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, Response, Uri};
 use parking_lot::Mutex;
 
@@ -24,8 +23,6 @@ use crate::description::service::IdPlace;
 
 /// How often a request is sent again. A server that turns every request away should not get a flood.
 const REPEATS_MAX: u64 = 10;
-/// A connection is given up so long before its idle time ends, or after half of that time. This covers a round trip.
-const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Pool {
     connector: Arc<Connector>,
@@ -82,7 +79,7 @@ impl Pool {
                 Err(error) => return Reply::NoConnection(error),
             };
             let reply = match &mut connection {
-                Connection::Http1(Exclusive { sender, driver, expires }) => {
+                Connection::Http1(Exclusive { sender, driver, idle }) => {
                     // This also shows whether the server has closed the connection while it was idle.
                     if let Err(error) = driver.run_until(sender.ready()).await {
                         if is_new {
@@ -92,8 +89,7 @@ impl Pool {
                     }
                     request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
                     let response = sender.try_send_request(request).inspect_ok(|response| {
-                        *expires =
-                            safe_idle_time(response.headers()).map(|time| clock::now() + clock::nanos(time));
+                        idle.note_announcement(response.headers());
                     });
                     driver.run_until(read(response, id_from)).await
                 }
@@ -109,7 +105,8 @@ impl Pool {
             };
             match reply {
                 Ok(reply) => {
-                    if let Connection::Http1(exclusive) = connection {
+                    if let Connection::Http1(mut exclusive) = connection {
+                        exclusive.idle.since = clock::now();
                         self.idle.lock().push(exclusive);
                     }
                     return reply;
@@ -145,10 +142,10 @@ impl Pool {
         Ok((connection, true))
     }
 
-    /// Closes those connections on the way that have expired.
+    /// Closes those connections on the way that their server may be closing just now.
     fn take_idle(&self) -> Option<Exclusive> {
         let mut idle = self.idle.lock();
-        std::iter::from_fn(|| idle.pop()).find(|it| it.expires.is_none_or(|expires| clock::now() < expires))
+        std::iter::from_fn(|| idle.pop()).find(|it| !it.idle.may_end(clock::now()))
     }
 
     /// Returns `None` if a further connection of HTTP/2 is needed and allowed.
@@ -183,15 +180,6 @@ fn is_unprocessed(error: &hyper::Error) -> bool {
     cause.is_remote() && cause.reason() == Some(orderly)
 }
 
-/// How long a connection can be idle and still carry a request, by a header like `Keep-Alive: timeout=5, max=100`.
-fn safe_idle_time(headers: &HeaderMap) -> Option<Duration> {
-    let announced = headers.get(const { HeaderName::from_static("keep-alive") })?.to_str().ok()?;
-    let mut parameters = announced.split(',').filter_map(|parameter| parameter.split_once('='));
-    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
-    let idle_time = Duration::from_secs(seconds.trim().parse::<u32>().ok()?.into());
-    Some(idle_time - IDLE_MARGIN.min(idle_time / 2))
-}
-
 type SendError = TrySendError<Request<Full<Bytes>>>;
 
 /// Waits for a response, and reads it to its end.
@@ -201,25 +189,4 @@ async fn read(
     id_from: Option<&IdPlace>,
 ) -> Result<Reply, SendError> {
     Ok(Reply::read(response.await?, id_from).await)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_connection_is_given_up_before_its_announced_idle_time_ends() {
-        for (announced, wanted_ms) in [
-            ("timeout=5", Some(4_000)),
-            ("max=100, Timeout = 1", Some(500)),
-            ("timeout=0", Some(0)),
-            ("max=100", None),
-            ("timeout=-1", None),
-            ("timeout=99999999999999999", None),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert("keep-alive", HeaderValue::from_static(announced));
-            assert_eq!(safe_idle_time(&headers), wanted_ms.map(Duration::from_millis), "{announced}");
-        }
-    }
 }

@@ -9,6 +9,7 @@ use hyper::header::RETRY_AFTER;
 use hyper::{Response, StatusCode};
 use queuebench_queue::{Outcome, RejectReason, UnknownReason, with_causes};
 
+use crate::client::service::given_ids::id_in_link;
 use crate::client::service::matching::text_at;
 use crate::description::service::IdPlace;
 
@@ -43,6 +44,10 @@ impl Reply {
             }
         }
         let id = match id_from {
+            // Such a header has a link, also if that is relative, like `jobs/17`.
+            Some(IdPlace::Header(name)) if name.to_ascii_lowercase().ends_with("location") => {
+                head.headers.get(name).map(|link| Bytes::copy_from_slice(id_in_link(link.as_bytes())))
+            }
             Some(IdPlace::Header(name)) => {
                 head.headers.get(name).map(|value| Bytes::copy_from_slice(value.as_bytes()))
             }

@@ -1,14 +1,13 @@
 //! Counts the replies of a trial, and finds out early that its requests are wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 
 use hyper::StatusCode;
 use queuebench_model::{Bottleneck, HttpFigures, Trial};
 use queuebench_queue::service::Gap;
 use queuebench_queue::{ClientErrors, ErrorDetails as _, Outcome};
-use rustix::io::Errno;
 
+use super::connect::is_our_shortage;
 use super::reply::Reply;
 use crate::clock::Nanos;
 use crate::description::service::{IdPlace, TOKEN_VARIABLE};
@@ -17,6 +16,8 @@ use crate::description::service::{IdPlace, TOKEN_VARIABLE};
 const MISTAKES_MIN: u64 = 3;
 const MISTAKES_FOR_NS: Nanos = 1_000_000_000;
 const MISTAKES_MAX: u64 = 100;
+/// Well below the shortest outage.
+const EXPIRED_FOR_NS: Nanos = 200_000_000;
 
 const CHECK_ID: &str = "check `id_from`. A body is read only up to 1 MiB, and without compression";
 
@@ -42,6 +43,14 @@ pub(crate) struct Tally {
     replies: u64,
     /// While all replies show a mistake: when the first came, and what the last says.
     mistake: Option<(Nanos, String)>,
+    /// Present while the latest responses all have the status 401.
+    unauthorized: Option<Unauthorized>,
+}
+
+struct Unauthorized {
+    count: u64,
+    first: Nanos,
+    last: Nanos,
 }
 
 impl Tally {
@@ -74,6 +83,9 @@ impl Tally {
             }
             Reply::NoConnection(_) | Reply::Broken(_) => self.figures.disconnected += 1,
         }
+        if let Reply::Response { status, .. } = reply {
+            self.note_authorization(*status, now);
+        }
         if let Reply::Response { status, .. } = reply
             && let Outcome::Rejected(reason) = reply.outcome()
         {
@@ -88,6 +100,40 @@ impl Tally {
         self.mistake = self.mistake_in(reply, lacks_id).map(|words| (since, words));
         let has_lasted = self.replies >= MISTAKES_MIN && now - since >= MISTAKES_FOR_NS;
         if has_lasted || self.replies >= MISTAKES_MAX { self.complaint().map(Ending::Mistake) } else { None }
+    }
+
+    fn note_authorization(&mut self, status: StatusCode, now: Nanos) {
+        if status != StatusCode::UNAUTHORIZED {
+            self.unauthorized = None;
+            return;
+        }
+        let run = self.unauthorized.get_or_insert(Unauthorized { count: 0, first: now, last: now });
+        run.count += 1;
+        run.last = now;
+    }
+
+    /// The responses with the status 401 in which the trial has ended. 0 if they are too few to show that the token has expired.
+    fn after_expiry(&self) -> u64 {
+        match self.unauthorized {
+            Some(Unauthorized { count, first, last })
+                if count >= MISTAKES_MIN && last - first >= EXPIRED_FOR_NS =>
+            {
+                count
+            }
+            _ => 0,
+        }
+    }
+
+    /// With an expired token the service does as it should, and we measure nothing.
+    pub(crate) fn expired_token(&self) -> Option<Gap> {
+        let count = self.after_expiry();
+        if count == 0 {
+            return None;
+        }
+        let cause = format!(
+            "its last {count} responses had the status 401, so the token has expired; give one that lasts for the whole run"
+        );
+        Some(Gap { cause, explains_missing: false })
     }
 
     /// Says what is wrong if all replies so far have shown a mistake.
@@ -130,7 +176,11 @@ impl Tally {
 
     pub(crate) fn figures(&self) -> HttpFigures {
         let statuses = self.statuses.iter().map(|(status, count)| (status.as_str().to_owned(), *count));
-        HttpFigures { statuses: statuses.collect(), ..self.figures.clone() }
+        HttpFigures {
+            statuses: statuses.collect(),
+            after_expiry: self.after_expiry(),
+            ..self.figures.clone()
+        }
     }
 
     /// Marks each phase in which a request waited for a connection. That wait is ours, so the service may be faster.
@@ -147,11 +197,6 @@ impl Tally {
     }
 }
 
-/// Whether this machine has run out of files or of ports.
-fn is_our_shortage(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::ADDRNOTAVAIL))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -164,6 +209,19 @@ mod tests {
             let reply = Reply::Response { status, has_retry_after: false, id: None };
             tally.note(&reply, false, second * 1_000_000_000).and_then(|_| tally.complaint())
         })
+    }
+
+    #[test]
+    fn a_token_has_expired_if_the_refusals_last_until_the_end() {
+        let has_expired = |statuses: &[u16]| {
+            let mut tally = Tally::default();
+            for (second, status) in (1..).zip(statuses) {
+                tally.note_authorization(StatusCode::from_u16(*status).unwrap(), second * 1_000_000_000);
+            }
+            tally.expired_token().is_some()
+        };
+        assert!(has_expired(&[202, 401, 401, 401]));
+        assert!(!has_expired(&[202, 401, 401, 401, 202]) && !has_expired(&[401, 202, 401, 401]));
     }
 
     #[test]
