@@ -10,8 +10,9 @@ use super::control::Control;
 use super::publisher::Layout;
 use super::{Redis, RedisConfig, failed, other_product};
 use crate::guest::Findings;
-use crate::service::{Broker, Destination, Group, Observed, Opening, Results, Terms};
+use crate::service::{Broker, Destination, Group, Load, Observed, Opening, Results, Terms};
 
+mod displacement;
 mod extent;
 mod group;
 mod neighbours;
@@ -45,6 +46,10 @@ impl Broker for Redis {
             }
             Ok(findings)
         })
+    }
+
+    fn displacements<'a>(config: &'a RedisConfig, load: &'a Load) -> Opening<'a, Vec<String>> {
+        Box::pin(displacement::find(config, load))
     }
 
     fn attach<'a>(config: &'a RedisConfig, to: &'a Destination) -> Opening<'a, Self> {

@@ -165,7 +165,7 @@ impl Group for ConsumerGroup {
 
 /// Redis gives no lag before 7.0, or while a deleted entry lies ahead of the group. The stream's ends then tell it for a group
 /// that has read all or nothing. Any other count would have to fetch each entry.
-fn unread(group: &control::Group, stream: Option<Extent>) -> Option<u64> {
+pub(super) fn unread(group: &control::Group, stream: Option<Extent>) -> Option<u64> {
     match stream {
         _ if group.lag.is_some() => group.lag,
         Some(stream) if stream.last <= group.last_delivered => Some(0),
