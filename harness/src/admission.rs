@@ -68,12 +68,13 @@ pub(crate) struct Admission {
 }
 
 /// Examines the servers of a subject whose `config` was made with the name [`PROBE`]. `given` has the kinds of those that
-/// the run did not start.
+/// the run did not start, and `room` is the user's word for their free bytes.
 pub(crate) async fn admit(
     config: &Value,
     request: &SubjectRequest,
     profile: &Profile,
     given: &[Server],
+    room: Option<u64>,
 ) -> Admission {
     let is_given = !given.is_empty();
     let mut admission = Admission::default();
@@ -94,7 +95,7 @@ pub(crate) async fn admit(
     if is_given
         && admission.refusal.is_none()
         && let Ok(client) = ClientSettings::from_json(config)
-        && let Some(findings) = limits::examine(&client, profile, given).await
+        && let Some(findings) = limits::examine(&client, profile, given, room).await
     {
         admission.judge(&findings, request);
     }

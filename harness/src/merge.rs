@@ -79,6 +79,8 @@ impl Merged {
             }
             ensure!(indices.insert(index), "shard {index} of {count} was given twice");
             timeline.add(&mut shard).with_context(|| in_folder(folder))?;
+            whole.result.guarded_bytes =
+                whole.result.guarded_bytes.saturating_add(shard.result.guarded_bytes);
             whole.add(shard).with_context(|| in_folder(folder))?;
         }
         if let Some(missing) = (0..count).find(|index| !indices.contains(index)) {

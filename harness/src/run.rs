@@ -210,6 +210,7 @@ fn set_up_testbed(
     let user_code = experiment.user_code.clone();
     let mut testbed =
         Testbed::new(servers, machines, experiment.isolation, user_code, experiment.seed, ui, stop);
+    testbed.stated_room = experiment.room;
     testbed.whereabouts = experiment.whereabouts.clone();
     testbed.has_one_benchmark = matches!(points, [only] if only.subjects.len() == 1);
     testbed

@@ -27,6 +27,7 @@ use queuebench_harness::user_code::UserCode;
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{Durability, Fact};
 use queuebench_queue as queue;
+use queuebench_queue::guest::budget::Room;
 use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -66,6 +67,8 @@ pub(crate) struct ShardSpec {
     /// The backends whose servers the run did not start, and whose limits the load must stay within.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) guarded: Vec<String>,
+    #[serde(default)]
+    pub(crate) room: Room,
 }
 
 impl ShardSpec {
@@ -91,6 +94,7 @@ impl ShardSpec {
             message_ids,
             embedded: request.backend.is_embedded(),
             guarded: Vec::new(),
+            room: Room::default(),
         }
     }
 
@@ -100,10 +104,15 @@ impl ShardSpec {
     }
 
     /// Keeps the load within the limits of the subject's servers of the `given` kinds, unless the user allows harm.
-    pub(crate) fn guard(&mut self, request: &SubjectRequest, given: &[Server]) {
-        if !Deployment::allows_harm(request) {
-            self.guarded = given.iter().map(|server| server.name().to_owned()).collect();
+    pub(crate) fn guard(&mut self, request: &SubjectRequest, given: &[Server], room: Room) {
+        if Deployment::allows_harm(request) {
+            return;
         }
+        self.guarded = given.iter().map(|server| server.name().to_owned()).collect();
+        if request.backend.is_custom() && Deployment::from_request(request).at.is_some() {
+            self.guarded.push(request.backend.name().to_owned());
+        }
+        self.room = room;
     }
 }
 
@@ -150,7 +159,7 @@ pub(crate) fn run(
     send: &dyn Fn(&Update),
 ) -> anyhow::Result<()> {
     let stop = stop.child_token();
-    let allowance = Arc::new(Allowance::stopping(stop.clone()));
+    let allowance = Arc::new(Allowance::stopping(stop.clone()).with_room(spec.room));
     let is_announced = Cell::new(false);
     let send_with_news = |update: &Update| {
         announce_stop(&allowance, &is_announced, send);

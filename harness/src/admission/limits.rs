@@ -4,7 +4,7 @@ use queuebench_harness::guard::demand;
 use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::ClientSettings;
 use queuebench_queue::guest::Findings;
-use queuebench_queue::guest::limits::{self, Demand, Gauged};
+use queuebench_queue::guest::limits::{self, Demand};
 use queuebench_queue::{QueueConfig, QueueError};
 use queuebench_testcontainers::Server;
 
@@ -15,8 +15,10 @@ pub(super) async fn examine(
     client: &ClientSettings,
     profile: &Profile,
     given: &[Server],
+    room: Option<u64>,
 ) -> Option<Findings> {
-    let (queue, demand) = demand(client, profile, profile.shards)?;
+    let (queue, mut demand) = demand(client, profile, profile.shards)?;
+    demand.room.stated = room;
     let mut findings = Findings::default();
     note(queue, given, &demand, &mut findings).await;
     Some(findings)
@@ -36,13 +38,17 @@ async fn read(
     demand: &Demand,
     findings: &mut Findings,
 ) -> Result<(), QueueError> {
-    for server in limits::open(queue, backends, Gauged::All).await? {
+    for server in limits::open(queue, backends).await? {
         let reading = server.read().await?;
         for limit in &reading.limits {
             findings.facts.push(("limits", limit.to_string()));
         }
         for unread in &reading.unread {
             findings.facts.push(("limits", (*unread).to_owned()));
+        }
+        if !server.shows_room(&reading) {
+            let text = "the free room cannot be read, so a load of over 100 MB needs --room";
+            findings.facts.push(("limits", text.to_owned()));
         }
         findings.hazards.extend(server.hazards(&reading, demand));
     }

@@ -13,7 +13,7 @@ const TOPICS: [(&str, &str); 9] = [
     ("Load", "rate profile LOAD_KEYS faults upgrade-to set sweep shards seed"),
     ("Search", "headroom from to growth precision step limit"),
     ("Trials", "trials budget curve no-curve hold"),
-    ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
+    ("Servers", "at via durability replicas require data-dir room allow-harm allow-programs trust-profile"),
     ("Gates", "gate baseline any-baseline strict"),
     ("Output", "name out json metrics dry-run"),
     (
@@ -33,6 +33,7 @@ fn common(command: &str) -> Option<&'static str> {
         "load" => "at to url message group results match rate duration slo dry-run",
         "capacity" => "slo backends payload work consumers profile durability to",
         "backends" => "at json",
+        "plan" => "at profile rate durability replicas room seed",
         _ => return None,
     })
 }

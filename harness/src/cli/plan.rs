@@ -1,11 +1,13 @@
 //! `queuebench plan`: prints a trial's specification, for shards that a scheduler starts.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
 use queuebench_harness::profile::{Consumer, Profile};
 use queuebench_harness::subject::{Endpoints, SubjectRequest, configure_at};
 use queuebench_harness::units::Rate;
+use queuebench_queue::guest::budget::Room;
 use queuebench_testcontainers::{Needs, Running, StartOptions, start};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
@@ -16,6 +18,7 @@ use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::{ServerOptions, from_this_machine};
+use crate::run::experiment::trust::Consent;
 use crate::run::experiment::{Usage, modest_load, programs, targets};
 use crate::shard::ShardSpec;
 use crate::ui::{say, warn};
@@ -98,6 +101,12 @@ impl Plan {
         if !code.is_empty() && !self.allow_programs {
             return Err(programs::refusal(programs::CODE_OF_PROFILE, &code).into());
         }
+        if let Some(file) = self.profile.as_deref().filter(|_| !place.trust_profile) {
+            let named = place.addresses_in_at();
+            let consent =
+                Consent { profile_file: Path::new(file), profile: &profile, named, is_remote: false };
+            consent.check(&profile, std::slice::from_ref(&request))?;
+        }
         let mut externals = Vec::new();
         for part in request.parts() {
             let server = part.server;
@@ -134,7 +143,8 @@ impl Plan {
         let endpoints = Endpoints { running: servers.iter().collect(), external: Vec::new() };
         let probe = configure_at(&request, &profile, &endpoints, admission::PROBE)?.json;
         let given = request.backend.server_kinds();
-        let admission = runtime()?.block_on(Box::pin(admission::admit(&probe, &request, &profile, given)));
+        let admission =
+            runtime()?.block_on(Box::pin(admission::admit(&probe, &request, &profile, given, place.room)));
         for warning in &admission.warnings {
             warn(&warning.text);
         }
@@ -145,7 +155,7 @@ impl Plan {
         let name = format!("qb-{:06x}-{}", trial_id & 0xff_ffff, request.plain_name());
         let config = configure_at(&request, &profile, &endpoints, &name)?.json;
         let mut spec = ShardSpec::new(&request, config, profile, self.seed, trial_id);
-        spec.guard(&request, given);
+        spec.guard(&request, given, Room { stated: place.room, taken_before: 0 });
         // The specification may hold a password, and the shell creates a redirect's file world-readable.
         let out = std::io::stdout();
         if fstat(&out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file()) {

@@ -9,7 +9,7 @@ use queuebench_harness::units::Span;
 use super::print;
 use crate::exit::Exit;
 use crate::run::experiment::key_flags::trials_word;
-use crate::run::experiment::{Remarks, checks, programs, systems};
+use crate::run::experiment::{Remarks, checks, programs, systems, trust};
 use crate::ui::{say, warn};
 
 /// The built-in profiles.
@@ -24,7 +24,7 @@ pub(super) enum Profiles {
         #[arg(value_name = "NAME|FILE")]
         name: String,
     },
-    /// Check that a file is a valid profile, and say why if it is not
+    /// Check that a file is a valid profile, and list the addresses, files and commands that it names
     Check {
         /// The file
         file: PathBuf,
@@ -56,7 +56,10 @@ impl Profiles {
                 checks::check_profile(&profile, longest, Remarks(&say))?;
                 print(&format!("{} is a profile: {}", file.display(), profile.name));
                 let subjects = systems::subjects_of(&profile, None)?;
-                for line in programs::commands(&profile, &subjects) {
+                for line in trust::lines(&file, &profile, &subjects)
+                    .into_iter()
+                    .chain(programs::commands(&profile, &subjects))
+                {
                     print(&line);
                 }
                 if let (Some(source), Some(trace)) = (&profile.workload.trace, trace) {

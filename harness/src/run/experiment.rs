@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `usage` `command_line` `secrets` `record` | Word the errors, the commands and the record, without secrets. |
 //! | `key` `key_flags` `assignment` | Find a key, and set it. |
-//! | `room` `scenario` `gates` `gate_options` `servers` `targets` `placement` | Describe the machines, servers, faults and gates. |
+//! | `room` `scenario` `gates` `gate_options` `servers` `targets` `trust` `placement` | Describe the machines, servers, faults and gates. |
 //! | `load` `caller` | Say what the user changes in the profile. |
 //! | `probe` `curve` `workers` `point` | Describe a point, which is one complete load, and the loads that follow from it. |
 //! | `systems` `faults` `platform` `checks` `standard` `modest_load` | Fit a load to its subjects, and refuse one that cannot run. |
@@ -67,6 +67,7 @@ pub(crate) mod systems;
 pub(crate) mod targets;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trust;
 mod usage;
 mod workers;
 pub(crate) mod workloads;

@@ -69,6 +69,9 @@ pub(crate) struct Testbed {
     broken_passes: Vec<BrokenPass>,
     usage_locks: Vec<UsageLock>,
     full_servers: FullServers,
+    /// The user's word for the free bytes of each external server.
+    pub(crate) stated_room: Option<u64>,
+    sent_bytes: external::SentBytes,
     /// Whether the latest trial failed because it ran out of open files.
     pub(crate) is_at_fixed_limit: bool,
     /// Present if the latest trial failed because a service refused all its requests as wrong.
@@ -129,6 +132,8 @@ impl Testbed {
             broken_passes: Vec::new(),
             usage_locks: Vec::new(),
             full_servers: FullServers::default(),
+            stated_room: None,
+            sent_bytes: external::SentBytes::default(),
             is_at_fixed_limit: false,
             wrong_requests: None,
         }
@@ -158,7 +163,7 @@ impl Testbed {
         // With load machines, one of them connects to the servers and examines them, and `probed` is its report.
         // Otherwise the servers are started here, and `probed` is `None`.
         let started = match &self.machines {
-            Some(machines) => machines.probe(request, profile).await?.map(Some),
+            Some(machines) => machines.probe(request, profile, self.stated_room).await?.map(Some),
             None => self.servers.start_for(request).await.map(|()| None),
         };
         let probed = match started {

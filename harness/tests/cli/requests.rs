@@ -386,6 +386,7 @@ fn a_wrong_url_or_a_refused_log_in_ends_the_load_at_once() {
         ("--results bills --match body.id", "--at must name the broker"),
         ("--at nats=127.0.0.1:1 --group billing", "--to must name the subject"),
         ("--key a", "which have no key"),
+        ("--room 2GB", "--room is for a broker"),
         ("--header content-length=3", "frames each body itself"),
         ("--auth-header x-api-key", "--auth-header needs a token"),
     ] {

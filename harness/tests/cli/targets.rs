@@ -128,3 +128,58 @@ fn a_profile_runs_no_code_and_allows_no_harm_by_itself() {
         assert_exit(&dry_run(&profile, "run quick.toml --allow-harm"), 0);
     }
 }
+
+#[test]
+fn an_address_of_a_profile_gets_no_credential_and_no_file_from_outside_its_folder() {
+    let dir = with_profile("");
+    let shared = dir.path().join("shared");
+    std::fs::create_dir(&shared).unwrap();
+    for file in ["private.json", "shared/own.json"] {
+        std::fs::write(dir.path().join(file), "{}").unwrap();
+    }
+    std::os::unix::fs::symlink("../private.json", shared.join("link.json")).unwrap();
+    let run = |keys: &str, variable: &str, line: &str| {
+        let phase = "phase = [{ name = 'a', model = 'open', rate = '1/s', duration = '1s' }]";
+        std::fs::write(shared.join("p.toml"), format!("name = 'p'\n{phase}\n{keys}")).unwrap();
+        command(dir.path(), &words(line)).env(variable, "hunter2").output().unwrap()
+    };
+    let service = |file: &str| {
+        format!(
+            "workload.message = '{file}'\nsubjects.shop = {{ backend = 'service', url = 'http://127.0.0.1:1/a' }}"
+        )
+    };
+    let redis = |payload: &str, at: &str| format!("workload.payload = {payload}\nsubjects.redis.at = '{at}'");
+    let private = "{ kind = 'file', path = '../private.json' }";
+    let url = "--set shop.url=http://127.0.0.1:1/a";
+    let at = "--at redis=redis://127.0.0.1:1";
+    for (keys, variable, wanted, names_it) in [
+        (service("own.json"), "QUEUEBENCH_HTTP_TOKEN", "would get $QUEUEBENCH_HTTP_TOKEN", url),
+        (service("../private.json"), "OTHER", "private.json", url),
+        (service("link.json"), "OTHER", "link.json", url),
+        (
+            redis("'64B'", "127.0.0.1:1"),
+            "REDIS_PASSWORD",
+            "redis at 127.0.0.1:1 would get $REDIS_PASSWORD",
+            at,
+        ),
+        (redis(private, "127.0.0.1:1"), "OTHER", "private.json", at),
+    ] {
+        let line = "run shared/p.toml --dry-run";
+        assert_fails(&run(&keys, variable, line), 2, wanted);
+        assert_fails(&run(&keys, variable, &format!("{line} --set duration=2s")), 2, "add --trust-profile");
+        for consent in [names_it, "--trust-profile"] {
+            assert_exit(&run(&keys, variable, &format!("{line} {consent}")), 0);
+        }
+    }
+    let planned = run(&redis("'64B'", "127.0.0.1:1"), "REDIS_PASSWORD", "plan redis --profile shared/p.toml");
+    assert_fails(&planned, 2, "add --trust-profile");
+    for (keys, variable) in
+        [(service("own.json"), "REDIS_PASSWORD"), (redis(private, "$REDIS_URL"), "REDIS_URL")]
+    {
+        assert_exit(&run(&keys, variable, "run shared/p.toml --dry-run"), 0);
+    }
+
+    let listed = text(&run(&service("link.json"), "OTHER", "profiles check shared/p.toml").stdout);
+    let lines = "shop sends its load to http://127.0.0.1:1/a\nit reads \"shared/link.json\", outside the profile's folder";
+    assert!(listed.contains(lines), "{listed}");
+}

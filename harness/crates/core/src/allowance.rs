@@ -8,10 +8,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use queuebench_queue::guest::budget::{Budget, Room};
 use tokio_util::sync::CancellationToken;
 
 /// What a server stores beside a key and its value, rounded up.
-const OVERHEAD_BYTES: u64 = 128;
+pub(crate) const OVERHEAD_BYTES: u64 = 128;
 /// A page may stay half empty, and a message may be in a buffer as well as in the queue.
 const COST_FACTOR: u64 = 2;
 
@@ -32,6 +33,9 @@ pub struct Allowance {
     at_ceiling: Mutex<String>,
     reason: OnceLock<String>,
     stop: CancellationToken,
+    room: Room,
+    /// The most that a byte takes of a budget.
+    weight: AtomicU64,
 }
 
 impl Default for Allowance {
@@ -63,7 +67,38 @@ impl Allowance {
             at_ceiling: Mutex::default(),
             reason: OnceLock::new(),
             stop,
+            room: Room::default(),
+            weight: 1.into(),
         }
+    }
+
+    /// The same allowance, in a run that knows this about the servers' room.
+    #[must_use]
+    pub fn with_room(self, room: Room) -> Self {
+        Self { room, ..self }
+    }
+
+    pub fn room(&self) -> Room {
+        self.room
+    }
+
+    /// What one of so many `shares` of a load may spend of a `budget`.
+    pub fn share_of(budget: &Budget, shares: u64) -> u64 {
+        budget.bytes_left().saturating_mul(COST_FACTOR) / shares
+    }
+
+    pub(crate) fn note_budget(&self, budget: &Budget) {
+        self.weight.fetch_max(budget.taken_by(1), Relaxed);
+    }
+
+    /// What the load has taken of a budget. 0 for a load without a limit.
+    pub(crate) fn taken_of_budget(&self) -> u64 {
+        (self.spent() / COST_FACTOR).saturating_mul(self.weight.load(Relaxed))
+    }
+
+    /// What so many `writes` have cost on average.
+    pub(crate) fn cost_of(&self, writes: u64) -> u64 {
+        writes.saturating_mul(self.spent() / self.writes.load(Relaxed).max(1))
     }
 
     pub(crate) fn is_limited(&self) -> bool {
@@ -71,8 +106,8 @@ impl Allowance {
     }
 
     /// Counts each write as at least so many `bytes`, for a client that replaces what it is given with something longer.
-    pub(crate) fn count_at_least(&self, bytes: usize) {
-        self.least_bytes.store(bytes as u64, Relaxed);
+    pub(crate) fn count_at_least(&self, bytes: u64) {
+        self.least_bytes.store(bytes, Relaxed);
     }
 
     /// Admits a write with this many bytes of key and value, or ends the load.

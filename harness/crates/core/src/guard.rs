@@ -2,17 +2,18 @@
 //!
 //! The rule is that of `queuebench_queue::guest::limits`. Before a load, [`demand`] says what it asks of a server. During
 //! the load, the guard of each shard renews the shard's [`Allowance`] from the server's readings, and ends the load at the
-//! first reply that says that the server is full.
+//! first reply that says that the server is full. A server that does not show its room has a budget in place of readings.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use queuebench_queue::guest::limits::{self, Demand, Gauged, GaugedServer, Reading, Resource};
+use queuebench_queue::guest::budget::{Budget, Storing};
+use queuebench_queue::guest::limits::{self, Demand, GaugedServer, Reading, Resource};
 use queuebench_queue::{ErrorDetails as _, QueueConfig};
 use tokio::time::sleep;
 
-use crate::allowance::Allowance;
+use crate::allowance::{Allowance, OVERHEAD_BYTES};
 use crate::description::{ClientSettings, ShardSize};
 use crate::profile::Profile;
 use crate::trial::{Topic, TrialConfig, subscription};
@@ -44,6 +45,7 @@ pub fn demand<'a>(
         open_topics: u64::from(size.topics) * shards,
         producers: u64::from(size.producers) * shards,
         gauges: shards - 1,
+        run_bytes: run_bytes(profile).saturating_mul(workloads),
         ..Demand::default()
     };
     match client {
@@ -55,6 +57,7 @@ pub fn demand<'a>(
             let demand = Demand {
                 producers: of_clients.producers + further_producers,
                 consumers,
+                groups: workload.reading_groups().into(),
                 new_topics: u64::from(size.topics) * workloads,
                 new_groups: u64::from(size.topics) * u64::from(workload.reading_groups()) * workloads,
                 sent_bytes: profile.most_kept_bytes(true).saturating_mul(workloads),
@@ -65,9 +68,10 @@ pub fn demand<'a>(
             Some((queue, demand))
         }
         // The service decides what stays on its broker, so none of the bytes is certain to.
-        ClientSettings::Service { queue, .. } => {
-            Some((queue.as_ref()?, Demand { consumers: OBSERVERS * shards, ..of_clients }))
-        }
+        ClientSettings::Service { queue, .. } => Some((
+            queue.as_ref()?,
+            Demand { consumers: OBSERVERS * shards, is_consumed_by_others: true, ..of_clients },
+        )),
         // Its processors are the broker's clients, and they delete what they have processed.
         ClientSettings::Pipeline { config, broker: Some(broker), .. } => {
             let ClientSettings::Queue(queue) = &broker.client else { return None };
@@ -84,6 +88,26 @@ pub fn demand<'a>(
         }
         _ => None,
     }
+}
+
+/// Returns what the planned messages of all trials take of a budget. It leaves out those whose number or size is unknown.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of bytes")]
+fn run_bytes(profile: &Profile) -> u64 {
+    let mut bytes = 0.0;
+    for phase in &profile.phases {
+        let size = match profile.workload.message {
+            Some(_) => service_message_bytes(profile),
+            None => profile.message_bytes(phase).unwrap_or(0),
+        };
+        bytes += profile.planned_messages(phase).unwrap_or(0.0) * (size + OVERHEAD_BYTES) as f64;
+    }
+    let trials = if profile.trials == Profile::AUTO_TRIALS { 1 } else { profile.trials };
+    (bytes * f64::from(trials)) as u64
+}
+
+/// The size of a service's longest message, with its key and headers.
+fn service_message_bytes(profile: &Profile) -> u64 {
+    profile.message_outline().ok().flatten().map_or(0, |messages| messages.longest_message())
 }
 
 /// Returns the most bytes that all consumers fetch at once when they begin to work off a backlog, or 0 if no phase
@@ -107,8 +131,11 @@ pub struct Guard {
     allowance: Arc<Allowance>,
     /// The servers that show how near they are to a limit in bytes.
     servers: Vec<Watched>,
-    /// A server's room is divided by this. Each shard of each workload gets its part, and each group may get a copy of a message.
-    shares: u64,
+    budgets: Vec<Counted>,
+    /// The shards of all workloads. Each gets its part of a server's room.
+    senders: u64,
+    /// Each may get a copy of a message.
+    groups: u64,
     fetch_bytes: u64,
 }
 
@@ -124,6 +151,15 @@ struct Watched {
     reason_at_ceiling: String,
 }
 
+/// This shard's part of a budget.
+#[derive(Debug)]
+struct Counted {
+    budget: Budget,
+    share: u64,
+    /// The share, and what the server has freed.
+    ceiling: u64,
+}
+
 impl Guard {
     /// Reads the subject's servers that are of these `backends`, and sets the trial's allowance. A shard that `is_first` to
     /// connect also checks that they still have room for the clients of all shards. If not, this ends the load.
@@ -137,23 +173,29 @@ impl Guard {
         let mut guard = Self {
             allowance: Arc::clone(&spec.allowance),
             servers: Vec::new(),
-            shares: u64::from(spec.shard.of)
-                * u64::from(profile.workloads_at_once())
-                * u64::from(profile.workload.reading_groups().max(1)),
+            budgets: Vec::new(),
+            senders: u64::from(spec.shard.of) * u64::from(profile.workloads_at_once()),
+            groups: u64::from(profile.workload.reading_groups().max(1)),
             fetch_bytes: first_fetch_bytes(profile),
         };
-        let Some((queue, demand)) = demand(client, profile, spec.shard.of) else { return Ok(guard) };
+        let room = guard.allowance.room();
+        let Some((queue, demand)) = demand(client, profile, spec.shard.of) else {
+            // The client is the user's, and shows us nothing of its server.
+            guard.add_budget(Budget::new(&backends.join(" and "), room, Storing::KEEPS_ALL));
+            guard.renew();
+            return Ok(guard);
+        };
         if let ClientSettings::Service { .. } = client {
             // Its client sends one of the user's messages in place of each planned one.
-            guard.allowance.count_at_least(profile.longest_message());
+            guard.allowance.count_at_least(service_message_bytes(profile));
         }
         // The plan of a ramp or of an extended load has bytes that may never be sent.
-        let demand = Demand { sent_bytes: 0, backlog_bytes: 0, ..demand };
+        let demand = Demand { sent_bytes: 0, backlog_bytes: 0, run_bytes: 0, room, ..demand };
         // A pipeline's processors have connected already, so a reading counts them.
         // So may the clients of another workload.
         let is_first =
             is_first && !matches!(client, ClientSettings::Pipeline { .. }) && profile.among.is_none();
-        for server in limits::open(queue, backends, Gauged::ShowingUse).await? {
+        for server in limits::open(queue, backends).await? {
             let reading = server.read().await?;
             // A reading that lags may still count the clients of the trial before.
             if is_first
@@ -161,6 +203,9 @@ impl Guard {
                 && let Some(hazard) = server.hazards(&reading, &demand).first()
             {
                 guard.allowance.stop_load(format!("{hazard}; --allow-harm runs it anyway"));
+            }
+            if let Some(budget) = server.budget(&reading, &demand) {
+                guard.add_budget(budget);
             }
             let mut watched = Watched {
                 server,
@@ -170,13 +215,19 @@ impl Guard {
                 ceiling: u64::MAX,
                 reason_at_ceiling: String::new(),
             };
-            watched.take(&reading, guard.shares, 0);
+            watched.take(&reading, guard.senders * guard.groups, 0);
             if watched.ceiling < u64::MAX {
                 guard.servers.push(watched);
             }
         }
         guard.renew();
         Ok(guard)
+    }
+
+    fn add_budget(&mut self, budget: Budget) {
+        let share = Allowance::share_of(&budget, self.senders);
+        self.allowance.note_budget(&budget);
+        self.budgets.push(Counted { budget, share, ceiling: share });
     }
 
     /// Watches the load on these `topics` until it is dropped.
@@ -186,8 +237,9 @@ impl Guard {
     }
 
     async fn follow_servers(&mut self, topics: &[Arc<dyn Topic>]) {
-        while !self.servers.is_empty() {
+        while !self.servers.is_empty() || self.budgets.iter().any(|counted| counted.budget.frees_consumed()) {
             sleep(TICK).await;
+            self.give_back_consumed(topics);
             for index in 0..self.servers.len() {
                 let spent = self.allowance.spent();
                 let watched = &mut self.servers[index];
@@ -197,17 +249,38 @@ impl Guard {
                 watched.note_settled(self.allowance.settled_after(answered(topics)));
                 // Without a reading the allowance stays as it is.
                 if let Ok(reading) = watched.server.read().await {
-                    watched.take(&reading, self.shares, self.fetch_bytes.min(spent));
+                    watched.take(&reading, self.senders * self.groups, self.fetch_bytes.min(spent));
                     self.renew();
                 }
             }
         }
     }
 
-    /// Gives the allowance the ceiling of the fullest server.
+    /// Raises the ceiling of each budget that is half spent by what its server has freed. A shard may consume the messages of
+    /// others, but the backlog of all stays within the sum of their shares.
+    fn give_back_consumed(&mut self, topics: &[Arc<dyn Topic>]) {
+        let spent = self.allowance.spent();
+        let mut has_changed = false;
+        for counted in &mut self.budgets {
+            if counted.budget.frees_consumed() && counted.ceiling.saturating_sub(spent) < counted.share / 2 {
+                let consumed: u64 = topics.iter().map(|topic| topic.statistics().acked).sum();
+                counted.ceiling =
+                    counted.share.saturating_add(self.allowance.cost_of(consumed / self.groups));
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.renew();
+        }
+    }
+
+    /// Gives the allowance the lowest ceiling of the servers and the budgets.
     fn renew(&self) {
-        if let Some(fullest) = self.servers.iter().min_by_key(|watched| watched.ceiling) {
-            self.allowance.renew(fullest.ceiling, fullest.reason_at_ceiling.clone());
+        let of_servers =
+            self.servers.iter().map(|watched| (watched.ceiling, watched.reason_at_ceiling.clone()));
+        let of_budgets = self.budgets.iter().map(|counted| (counted.ceiling, counted.budget.stopped_short()));
+        if let Some((ceiling, reason)) = of_servers.chain(of_budgets).min() {
+            self.allowance.renew(ceiling, reason);
         }
     }
 }

@@ -32,6 +32,8 @@ pub struct ShardOutput {
     pub durability: Durability,
     /// Settings quoted from the server.
     pub server_settings: BTreeMap<String, String>,
+    /// What it has sent to servers that the run did not start, as a budget counts it.
+    pub guarded_bytes: u64,
     pub trial: Trial,
     pub ledger: Ledger,
     /// When the load began, on the machine's monotonic clock.
@@ -53,6 +55,7 @@ impl ShardOutput {
             groups: 0,
             durability,
             server_settings: BTreeMap::new(),
+            guarded_bytes: spec.allowance.taken_of_budget(),
             trial,
             ledger,
             started_ns,

@@ -28,7 +28,7 @@ pub mod program {
 
 pub mod service {
     pub use crate::client::service::{WrongRequests, check_names, check_url, displacements, show};
-    pub use crate::description::service::{Expectation, IdPlace, ServiceConfig, Stage, Then};
+    pub use crate::description::service::{Expectation, IdPlace, ServiceConfig, Stage, TOKEN_VARIABLE, Then};
 }
 
 pub mod custom {

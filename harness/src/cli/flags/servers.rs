@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use queuebench_harness::units::Size;
 use queuebench_queue::Durability;
 use queuebench_testcontainers::Via;
 
@@ -18,10 +19,18 @@ pub(crate) struct ServerFlags {
     /// `KAFKA_SSL_CA`, …)
     #[arg(long, value_name = "SERVER[=ADDRESS]")]
     at: Vec<String>,
-    /// Load a running server even if that can harm others, for instance by filling it or by making Redis evict their keys.
+    /// The free room on each running server, like `20GB`. The run stays within 75% of it [default: what the server shows;
+    /// if it shows none, the run stores at most 100 MB]
+    #[arg(long, value_name = "SIZE", value_parser = room, conflicts_with = "allow_harm")]
+    room: Option<u64>,
+    /// Load a running server even if that can harm others, for instance by filling it or by adding to their topics.
     /// `backends --at` shows what a run would refuse
     #[arg(long)]
     allow_harm: bool,
+    /// Let an address that only the profile names get the credentials of your environment, and files from outside the
+    /// profile's folder. `profiles check` lists both
+    #[arg(long)]
+    trust_profile: bool,
     /// What an acknowledgement must survive
     #[arg(long, value_enum, value_name = "CLASS")]
     durability: Option<DurabilityArg>,
@@ -38,8 +47,19 @@ impl ServerFlags {
         set(&mut servers.replicas, self.replicas);
         set(&mut servers.data_dir, self.data_dir);
         servers.at.extend(self.at);
+        set(&mut servers.room, self.room);
         servers.allow_harm |= self.allow_harm;
+        servers.trust_profile |= self.trust_profile;
         set(&mut servers.durability, self.durability.map(Durability::from));
+    }
+}
+
+/// A bare `20` is a slip of the unit.
+fn room(text: &str) -> Result<u64, String> {
+    match text.parse::<Size>() {
+        Ok(Size(bytes @ 1_000_000..)) => Ok(bytes),
+        Ok(_) => Err("want at least 1MB, with its unit, like 20GB".to_owned()),
+        Err(error) => Err(error.to_string()),
     }
 }
 

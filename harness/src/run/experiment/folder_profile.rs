@@ -36,6 +36,8 @@ pub(crate) struct Repeat {
     pub(crate) sweep: String,
     /// A baseline is another run, and holds only on its own machine. So the commands leave it out.
     pub(crate) has_baseline: bool,
+    /// Whether the user has named or trusted each address of the run.
+    pub(crate) is_trusted: bool,
 }
 
 /// Writes the profiles of one run, and the files that they name.
@@ -180,7 +182,11 @@ impl<'a> Writer<'a> {
         }
         let head: String =
             comments.iter().map(|line| format!("# {}\n", line.replace(char::is_control, " "))).collect();
-        place.folder.write(FILE, (head + &text).as_bytes())?;
+        let whole = head + &text;
+        place.folder.write(FILE, whole.as_bytes())?;
+        if self.repeat.is_trusted {
+            super::trust::note_written(&whole, subjects);
+        }
         Ok(())
     }
 

@@ -104,6 +104,17 @@ impl LoadOptions {
         self.sweep.iter().filter_map(|text| text.split_once('=')).map(|(key, _)| key.trim()).collect()
     }
 
+    /// The values of `--set` and `--sweep`, and each text within a list or a table among them.
+    pub(super) fn values_of_keys(&self) -> Vec<String> {
+        let swept = self.sweep.iter().filter_map(|text| Some(text.split_once('=')?.1));
+        let mut values = Vec::new();
+        for text in self.set.iter().map(|assignment| assignment.text.as_str()).chain(swept) {
+            values.push(text.to_owned());
+            values.extend(text.split([',', '"', '\'']).map(str::to_owned));
+        }
+        values
+    }
+
     /// Refuses a `--set` that is malformed, holds a secret, or repeats a flag. Turns one like `--set rate=500/s` into
     /// `--rate 500/s`, so that the same profile and defaults follow from it.
     pub(super) fn take_flags_from_set(&mut self) -> Result<(), Usage> {

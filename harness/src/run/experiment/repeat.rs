@@ -24,8 +24,10 @@ const OUTSIDE_THE_PROFILE: &[&str] = &[
     "headroom",
     "curve",
     "precision",
+    "room",
     "allow-harm",
     "allow-programs",
+    "trust-profile",
     "seed",
     "durability",
     "via",
@@ -147,7 +149,7 @@ fn with_program(Draft { command, subjects, profile, .. }: &Draft) -> String {
 }
 
 /// The commands that repeat the run from the profiles in its folder.
-pub(super) fn in_folder(draft: &Draft, settled: &Flags, points: &[Point]) -> Repeat {
+pub(super) fn in_folder(draft: &Draft, settled: &Flags, points: &[Point], is_trusted: bool) -> Repeat {
     let mut flags = settled.clone();
     // A program that `--set` or `--sweep` names is then in a profile, where it needs the flag.
     if points.iter().flat_map(|point| &point.subjects).any(|subject| !programs::code(subject).is_empty()) {
@@ -179,7 +181,7 @@ pub(super) fn in_folder(draft: &Draft, settled: &Flags, points: &[Point]) -> Rep
         flags.replace("set", settled.values("set").iter().filter(|word| is_key_of_fault(word)));
         format!("{point}{}{}", flags.words(FAULTS), flags.words(&["set"]))
     };
-    Repeat { point, sweep, has_baseline: settled.has("baseline") }
+    Repeat { point, sweep, has_baseline: settled.has("baseline"), is_trusted }
 }
 
 /// Removes `--baseline`, and the gates and flags that need it, since the baseline is not in the run's folder.

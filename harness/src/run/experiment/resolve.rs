@@ -4,7 +4,7 @@
 //! *point* is one complete load: a sweep has several, and any other run has one.
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use queuebench_harness::profile::{Profile, RateShape, builtin};
 use queuebench_harness::subject::SubjectRequest;
@@ -24,6 +24,7 @@ use super::point::{Point, Task};
 use super::question::Questions;
 use super::request::{Kind, Request};
 use super::resolved::{Experiment, Isolation};
+use super::trust::Consent;
 use super::usage::{Remarks, Usage};
 use super::{
     capacity, checks, compare, faults, input_hashes, machines, modest_load, pipeline, platform, programs,
@@ -79,6 +80,8 @@ impl Request {
         } else {
             sweep::plan(&builder, &self.servers, &set, &base, remarks)?
         };
+        targets::check_room(&self.servers, points.iter().flat_map(|point| &point.subjects))?;
+        let is_trusted = self.check_trust(&draft.profile, &points)?;
         workloads::check_sweep(&profile, &axes, &points)?;
         self.complete_points(&mut points, &axes, &draft, remarks)?;
         let named = skips::named_subjects(&self, &draft, &gates);
@@ -110,7 +113,7 @@ impl Request {
 
         let mut experiment = Experiment {
             command: command + &sweep_flags(&axes, &all_values),
-            repeat: repeat::in_folder(&draft, &flags, &points),
+            repeat: repeat::in_folder(&draft, &flags, &points, is_trusted),
             has_code_of_profile: programs::has_code_of_profile(&draft.subjects, &points),
             further_quantiles: further_quantiles(&gates, &self.question.slo, &draft.task),
             name: self.name,
@@ -126,6 +129,7 @@ impl Request {
             sources: self.servers.sources,
             require,
             data_dir: self.servers.data_dir,
+            room: self.servers.room,
             allow_programs: self.allow_programs,
             isolation: Isolation::Processes,
             placement: None,
@@ -137,6 +141,28 @@ impl Request {
         };
         experiment.placement = machines::place(&self.placement, &experiment, addresses, files)?;
         Ok(experiment)
+    }
+
+    /// Refuses to send a secret to an address that only the `profile` names. Returns whether the user has named or trusted
+    /// all addresses.
+    fn check_trust(&self, profile: &Profile, points: &[Point]) -> Result<bool, Usage> {
+        // A load test's own profile is a part of its code, and a runner has checked the command that it sends here.
+        let is_of_code = self.caller.is_some() && !self.flags.has("profile");
+        let is_checked = self.servers.trust_profile || is_of_code || self.placement.whereabouts.is_some();
+        let Some(file) = self.profile.as_deref().filter(|_| self.has_profile_file() && !is_checked) else {
+            return Ok(true);
+        };
+        let mut named = self.servers.addresses_in_at();
+        named.extend(self.service.settings.iter().map(|setting| setting.text.clone()));
+        named.extend(self.service.message.path.iter().map(|path| path.display().to_string()));
+        named.extend(self.load.values_of_keys());
+        let consent =
+            Consent { profile_file: Path::new(file), profile, named, is_remote: self.placement.is_remote() };
+        let mut is_trusted = true;
+        for point in points {
+            is_trusted &= consent.check(&point.profile, &point.subjects)?;
+        }
+        Ok(is_trusted)
     }
 
     /// Refuses an option that would have no effect, or that conflicts with another.

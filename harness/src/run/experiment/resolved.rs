@@ -46,6 +46,8 @@ pub(crate) struct Experiment {
     pub(crate) require: Vec<String>,
     /// Where the servers keep their data, unless it is the default.
     pub(crate) data_dir: Option<PathBuf>,
+    /// The user's word for the free bytes of each server that the run does not start.
+    pub(crate) room: Option<u64>,
     /// Whether the user has allowed what can run commands.
     pub(crate) allow_programs: bool,
     /// Whether the profile, and not the command, names a program, an image or a plugin that the run would execute.

@@ -74,6 +74,9 @@ pub(crate) struct ServerOptions {
     /// [`apply`](Self::apply) adds the entries of `at` that name a kind of server.
     pub(crate) sources: Sources,
     pub(crate) allow_harm: bool,
+    /// In bytes.
+    pub(crate) room: Option<u64>,
+    pub(crate) trust_profile: bool,
     pub(crate) durability: Option<Durability>,
     pub(crate) replicas: Option<u8>,
     pub(crate) data_dir: Option<PathBuf>,
@@ -83,6 +86,13 @@ impl ServerOptions {
     /// The name of the server or subject in each value of `--at`.
     pub(super) fn names_in_at(&self) -> impl Iterator<Item = &str> {
         self.at.iter().map(|text| split_at(text).0)
+    }
+
+    /// The address in each value of `--at`, as it was written. Call it after [`apply`](Self::apply).
+    pub(crate) fn addresses_in_at(&self) -> Vec<String> {
+        let written = self.at.iter().filter_map(|text| split_at(text).1);
+        let of_kinds = self.sources.given.iter().map(|(_, address)| address.as_str());
+        written.chain(of_kinds).map(str::to_owned).collect()
     }
 
     /// Gives the subjects what `--at`, `--allow-harm` and `--replicas` say.

@@ -6,7 +6,8 @@ use queuebench_harness::subject::{Deployment, SubjectRequest};
 use queuebench_testcontainers::{External, Server};
 use serde_json::Value;
 
-use super::servers::Sources;
+use super::servers::{ServerOptions, Sources, has_own_address};
+use super::usage::Usage;
 
 /// The lines with which a run begins. `is_sent_from_here` says whether this machine sends the load, and so has the
 /// variables that count.
@@ -80,6 +81,23 @@ fn line_of(servers: &[String]) -> Option<String> {
 /// Whether the run does not start one of the subject's servers.
 pub(super) fn has_foreign_server(subject: &SubjectRequest, sources: &Sources) -> bool {
     has_unknown_server(subject) || subject.parts().iter().any(|part| sources.address_of_part(part).is_some())
+}
+
+/// Refuses a `--room` that would bound nothing.
+pub(super) fn check_room<'a>(
+    servers: &ServerOptions,
+    mut subjects: impl Iterator<Item = &'a SubjectRequest>,
+) -> Result<(), Usage> {
+    let is_guarded = |subject: &SubjectRequest| {
+        has_own_address(subject)
+            || subject.parts().iter().any(|part| servers.sources.address_of_part(part).is_some())
+    };
+    if servers.room.is_some() && !subjects.any(is_guarded) {
+        return Err(Usage::new(
+            "--room is for a broker or a store that you give by its address, and this run has none",
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the subject sends to a topic that the user has named on a server of others, where anybody may read it.

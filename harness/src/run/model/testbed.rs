@@ -441,6 +441,7 @@ fn finished(subject: &str, trial: Trial) -> Box<Finished> {
         partial: false,
         durability: Durability::ProcessCrash,
         server_settings: BTreeMap::new(),
+        guarded_bytes: 0,
     };
     Box::new(Finished {
         beside: Vec::new(),

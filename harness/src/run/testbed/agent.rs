@@ -104,9 +104,9 @@ impl Agent {
             let reply = match request {
                 Request::Describe => Ok(Reply::Environment(Box::new(environment::of_machine()))),
                 Request::Examine(at) => Box::pin(subjects::examine(&at)).await.map(Reply::Examined),
-                Request::Probe { target, mut profile } => {
+                Request::Probe { target, mut profile, room } => {
                     self.use_copies(&mut profile);
-                    self.subjects.probe(&target, &profile).await.map(Box::new).map(Reply::Probed)
+                    self.subjects.probe(&target, &profile, room).await.map(Box::new).map(Reply::Probed)
                 }
                 Request::Chunk { path, offset } => {
                     self.store_chunk(&path, offset, &body)?;

@@ -2,6 +2,7 @@
 //! removes what it created on them.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -107,6 +108,31 @@ impl FullServers {
     }
 }
 
+/// The bytes that the run has sent to each external server, by its kind and address.
+#[derive(Default)]
+pub(super) struct SentBytes(RefCell<HashMap<(&'static str, Option<String>), u64>>);
+
+impl SentBytes {
+    pub(super) fn add(&self, request: &SubjectRequest, bytes: u64) {
+        for server in Self::servers_of(request) {
+            *self.0.borrow_mut().entry(server).or_default() += bytes;
+        }
+    }
+
+    /// The most that one of the subject's servers has got.
+    pub(super) fn most_of(&self, request: &SubjectRequest) -> u64 {
+        let sent = self.0.borrow();
+        Self::servers_of(request).iter().filter_map(|server| sent.get(server)).copied().max().unwrap_or(0)
+    }
+
+    fn servers_of(request: &SubjectRequest) -> Vec<(&'static str, Option<String>)> {
+        if request.backend.is_custom() {
+            return vec![(request.backend.name(), Deployment::from_request(request).at)];
+        }
+        request.parts().into_iter().map(|part| (part.server.name(), part.deployment.at)).collect()
+    }
+}
+
 /// Checks from this machine whether the subject's servers can take the load, and returns the findings. For an external
 /// server that cannot list its queues, it also returns a lock file, by which a later run learns that this run was
 /// killed and may have left queues behind.
@@ -119,7 +145,7 @@ pub(super) async fn examine(
     let addresses = given_servers(testbed, request);
     let is_external = !addresses.is_empty();
     let given = given_kinds(testbed, request);
-    let admitting = Box::pin(admission::admit(config, request, profile, &given));
+    let admitting = Box::pin(admission::admit(config, request, profile, &given, testbed.stated_room));
     // After a stop signal the findings are empty, since no load will follow.
     let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
     let needs_lock = is_external && !admission.lists_leftovers && request.backend.traits().may_leave_data;

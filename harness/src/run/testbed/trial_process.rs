@@ -15,6 +15,7 @@ use queuebench_harness::profile::Profile;
 use queuebench_harness::subject::{Deployment, SubjectRequest, configure_at};
 use queuebench_model::{Fact, Gauge, Obstacle};
 use queuebench_queue::Durability;
+use queuebench_queue::guest::budget::Room;
 use queuebench_testcontainers::{Cores, Provisioner};
 use tokio_util::sync::CancellationToken;
 
@@ -78,6 +79,11 @@ pub(crate) async fn run_pass(
         Some(_) => load.await,
         None => reserve::guard(&testbed.servers, request, pass.profile, load, &stop, bar).await,
     };
+    if let Ok(first) = &finished {
+        for workload in std::iter::once(first).chain(&first.beside) {
+            testbed.sent_bytes.add(request, workload.result.guarded_bytes);
+        }
+    }
     if finished.is_err() {
         Box::pin(external::clean_up_pipeline(testbed, request, pass.profile, &queue_name)).await;
     }
@@ -162,7 +168,8 @@ impl<'a> Workload<'a> {
         let Benchmark { request, output, .. } = benchmark;
         let trial_id = trial_id(output, request, &pass.label);
         let mut spec = ShardSpec::new(request, config, profile.clone(), seed, trial_id);
-        spec.guard(request, &external::given_kinds(testbed, request));
+        let room = Room { stated: testbed.stated_room, taken_before: testbed.sent_bytes.most_of(request) };
+        spec.guard(request, &external::given_kinds(testbed, request), room);
         spec.index = pass.index;
         spec.position = pass.position;
         if testbed.machines.is_none() {

@@ -186,6 +186,7 @@ async fn measure(
         message_ids: MessageIds::None,
         embedded: true,
         guarded: Vec::new(),
+        room: Default::default(),
     };
     let scratch = folder.join("shards").join("calibration");
     let remote = match machines {

@@ -160,6 +160,7 @@ impl Machines {
         &self,
         request: &SubjectRequest,
         profile: &queuebench_harness::profile::Profile,
+        room: Option<u64>,
     ) -> anyhow::Result<Result<Probed, String>> {
         if self.stop.is_cancelled() {
             return Ok(Err("interrupted".to_owned()));
@@ -170,7 +171,7 @@ impl Machines {
         };
         let mut profile = Box::new(uploaded?);
         profile.subjects.clear();
-        let probe = Request::Probe { target: self.target(request, crate::admission::PROBE), profile };
+        let probe = Request::Probe { target: self.target(request, crate::admission::PROBE), profile, room };
         match self.unless_stopped(link.ask(probe)).await {
             Ok(Reply::Probed(mut probed)) => {
                 probed.load_platform = Some(self.platform().to_owned());

@@ -22,6 +22,10 @@ fn a_guest_of_postgres_does_no_harm() {
     assert_fails(&host.run("table = 'jobs'", ""), 5, "would remove the messages that others add to it");
     assert_exit(&host.run("table = 'jobs'", "--allow-harm"), 0);
     assert_fails(&host.run("", "--topics 40"), 5, "within 75% of `max_connections`");
+    assert!(host.findings().contains("the free room cannot be read"));
+    assert_fails(&host.load("", "duration = '20s'", "--payload 64KiB"), 5, "would store 131 MB on postgres");
+    assert_fails(&host.run("", "--payload 64KiB --room 4MB"), 5, "75% of the 4.0 MB of --room hold 1.0 MB");
+    assert_fails(&host.run("", "--payload 64KiB --room 20MB --groups 4"), 5, "would store 7.9 MB");
     assert_fails(&host.run("", "--replicas 3"), 5, "node-loss needs `synchronous_standby_names`");
     assert_fails(&host.run("kind = 'pgmq'", ""), 5, "CREATE EXTENSION pgmq");
     assert_fails(&host.run("groups = 2", ""), 2, "`workload.groups`");
@@ -72,6 +76,8 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
     let host = Host::start("kafka", ProcessCrash, "");
     host.conforms("process-crash", "after-ack", "topic = 'orders'", true);
     host.loads_a_service("--to carts --group shop --key {{id}}", "bills");
+    let petabytes = host.load("", "duration = '100h'", "--rate 1M/s --payload 64KiB");
+    assert_fails(&petabytes, 5, "within 75% of the free disk of broker");
     let settings =
         json!({ "max.message.bytes": "1048588", "compression.type": "zstd", "flush.messages": "1" });
     let given = host.create("given", &json!({ "partitions": 2, "topic_settings": settings }));
@@ -160,7 +166,8 @@ fn a_guest_of_redis_does_no_harm() {
     assert_exit(&host.load("stream = 'played'", "duration = '1500ms'", ""), 0);
     assert!(host.tell("XLEN played").starts_with(":150\r"), "{}", host.tell("XLEN played"));
     host.tell("CONFIG SET maxmemory 100mb maxmemory-policy volatile-lru");
-    assert_fails(&host.run("", ""), 5, "evict the keys of others; --allow-harm");
+    // It evicts nothing while the load stays within its memory.
+    assert_exit(&host.run("", ""), 0);
 
     // Without `INFO` and `CONFIG`, no run can rule out an eviction, which takes the keys of every database.
     host.tell("ACL SETUSER app on >hunter2 ~qb-* ~played +@all -@dangerous");

@@ -33,6 +33,27 @@ fn a_load_is_refused_or_stopped_before_it_fills_a_redis() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_run_stays_within_the_stated_room_over_all_its_points_and_what_is_freed_counts_no_more() {
+    // Without `maxmemory`, Redis does not show its room.
+    let host = Host::start("redis", ProcessCrash, "");
+    // Each point sends 0.5 MB, which fit once.
+    let stopped = host.run("trim = false", "--payload 16KiB --room 1MB --sweep consumers=1,2");
+    assert_fails(&stopped, 1, "stopped before it could fill redis, since 75% of the 1.0 MB of --room");
+    assert!(host.queues_of_runs().is_empty());
+    assert_exit(&host.run("", "--payload 16KiB --room 1MB --sweep consumers=1,2"), 0);
+    let backlog = host.load("", "duration = '1s'\nconsumers = 'absent'", "--payload 16KiB --room 1MB");
+    assert_fails(&backlog, 5, "would store 1.6 MB on redis");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_a_load_may_send_more_than_its_stated_room_if_that_is_freed() {
+    let host = Host::start("redis", ProcessCrash, "");
+    assert_exit(&host.load("", "duration = '6400ms'", "--payload 16KiB --room 6MB"), 0);
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn long_check_a_load_may_send_more_than_a_redis_holds_at_once() {
     let host = Host::start("redis", ProcessCrash, "");
     // It sends 10 MiB, of which the server holds a second's worth.

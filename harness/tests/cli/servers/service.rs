@@ -280,3 +280,24 @@ fn a_trimmed_stream_gives_no_pass_and_a_misspelt_one_is_not_created() {
     assert!(text(&misspelt.stdout).contains("there is no such stream"), "{}", text(&misspelt.stderr));
     assert!(host.tell("EXISTS cards").starts_with(":0"));
 }
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_load_must_fit_into_a_stream_that_its_producers_trim() {
+    let host = Host::start("redis", ProcessCrash, "");
+    host.tell(&"XADD carts MAXLEN 100 * payload theirs\r\n".repeat(101));
+    host.tell("XGROUP CREATE carts shop 0");
+    let refused = host.load_service(&format!("{CARTS} --rate 10/s --duration 1s"));
+    assert_fails(&refused, 5, "It has 100 unread ones and room for 0 more");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn the_headers_of_a_load_count_against_its_room() {
+    let host = Host::start("redis", ProcessCrash, "");
+    host.tell("XGROUP CREATE carts shop 0 MKSTREAM");
+    let header = "x".repeat(4_000);
+    let refused =
+        host.load_service(&format!("{CARTS} --rate 500/s --duration 2s --room 2MB --header x={header}"));
+    assert_fails(&refused, 5, "would store 4.2 MB on redis");
+}

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::message::Message;
 use crate::{Client, QueueConfig, QueueError};
 
+pub mod budget;
 pub mod limits;
 mod proof;
 
@@ -133,7 +134,7 @@ impl Findings {
         }
         if !readers.is_empty() {
             self.hazards.push(format!(
-                "the load would reach the readers of {what}: {}. queuebench adds its tracking data to each message, and would not measure those readers. To measure them with unchanged messages, use `queuebench load`",
+                "the load would reach the readers of {what}: {}. queuebench adds a stamp to each message, and would not measure those readers. To measure them with unchanged messages, use `queuebench load`",
                 readers.join(", ")
             ));
         }

@@ -25,6 +25,8 @@ struct ShardFile {
     record: ShardRecord,
     durability: Durability,
     server_settings: BTreeMap<String, String>,
+    #[serde(default)]
+    guarded_bytes: u64,
     #[serde(default, skip_serializing_if = "Value::is_null")]
     origin: Value,
 }
@@ -58,6 +60,7 @@ impl ShardOutput {
             },
             durability: self.durability,
             server_settings: self.server_settings,
+            guarded_bytes: self.guarded_bytes,
             origin,
         })
     }
@@ -75,6 +78,7 @@ impl ShardOutput {
             groups: file.groups,
             durability: file.durability,
             server_settings: file.server_settings,
+            guarded_bytes: file.guarded_bytes,
             trial: file.record.trial.into(),
             ledger: file.record.ledger,
             started_ns: file.record.started_ns,

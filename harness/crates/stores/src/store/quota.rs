@@ -1,13 +1,14 @@
 //! Keeps a load from filling a store that the run did not start.
 //!
 //! At its quota a store refuses the writes of every application, until an operator makes room and clears the alarm. So the
-//! clients charge each write to the trial's allowance, which the readings here renew.
+//! clients charge each write to the trial's allowance, which the readings here renew. A store that shows no quota has a budget.
 
 use std::time::Duration;
 
 use anyhow::Context as _;
 use queuebench_harness::allowance::{Allowance, Charge};
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use queuebench_queue::guest::budget::{Budget, Storing};
 use tokio_util::sync::CancellationToken;
 
 use super::Target;
@@ -50,6 +51,8 @@ pub(super) fn within_quota<G: Gauge, T>(
     });
     let first = first.context("cannot read the store's size and quota")?;
     let Some(least) = first.into_iter().flatten().min_by_key(|room| room.bytes) else {
+        let budget = Budget::new("the store", target.allowance.room(), Storing::KEEPS_ALL);
+        target.allowance.renew(Allowance::share_of(&budget, shards), budget.stopped_short());
         return trial();
     };
     target.allowance.renew(least.bytes / shards, least.stopped_short);

@@ -22,14 +22,20 @@ pub(super) struct Subjects(HashMap<String, Vec<Running>>);
 impl Subjects {
     /// Connects to a subject's servers, and reports their version and whether they may get the load. They are examined
     /// with the care due to servers of somebody else.
-    pub(super) async fn probe(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Probed> {
+    pub(super) async fn probe(
+        &mut self,
+        target: &Target,
+        profile: &Profile,
+        room: Option<u64>,
+    ) -> anyhow::Result<Probed> {
         let config = self.configure(target, profile).await?;
         let versions: Vec<_> = self.0[&target.request.name].iter().map(Running::version).collect();
         Ok(Probed {
             load_platform: None,
             version: if versions.is_empty() { None } else { Some(versions.join(" + ")) },
             settings: visible_settings(&config),
-            admission: admit(&config, &target.request, profile, target.request.backend.server_kinds()).await,
+            admission: admit(&config, &target.request, profile, target.request.backend.server_kinds(), room)
+                .await,
         })
     }
 

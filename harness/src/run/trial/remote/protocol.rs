@@ -42,6 +42,8 @@ pub(crate) enum Request {
     Probe {
         target: Target,
         profile: Box<Profile>,
+        /// The bytes of `--room`.
+        room: Option<u64>,
     },
     /// The frame's body belongs at this place of a file. `path` is the file's absolute path on the runner.
     Chunk {

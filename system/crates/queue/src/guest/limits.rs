@@ -3,12 +3,14 @@
 //!
 //! Each backend only reads its server, through a *gauge*. This module compares a reading with what a load demands, and
 //! has the words for a load that is refused or stopped. Stores have no queue client, and take the share and the words.
+//! Where a server does not show its room, [`budget`](super::budget) holds instead.
 
 use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+use super::budget::{Budget, Room, Storing};
 use super::{RUN_PREFIX, is_named_after, parts};
 use crate::{Client, QueueConfig, QueueError};
 
@@ -189,12 +191,19 @@ pub struct Demand {
     pub gauges: u64,
     pub new_topics: u64,
     pub new_groups: u64,
+    /// The groups that read each message.
+    pub groups: u64,
     /// The payloads that it is certain to send.
     pub sent_bytes: u64,
     /// The most of those that wait for their consumers by plan.
     pub backlog_bytes: u64,
     /// The most that its consumers fetch at once from a backlog.
     pub fetch_bytes: u64,
+    /// The messages of all its trials, each with what a server stores beside it.
+    pub run_bytes: u64,
+    /// Whether others consume the messages, so that we do not see when.
+    pub is_consumed_by_others: bool,
+    pub room: Room,
 }
 
 /// The connections to one server that each part of a load opens.
@@ -217,10 +226,11 @@ pub(crate) trait Gauge: Send + Sync {
 
 /// A backend whose server has limits.
 pub(crate) trait Limited: Client {
-    /// Whether the server shows how much of a limit is in use. If not, a second reading tells nothing new.
-    const SHOWS_USE: bool = true;
-
     fn gauge(config: &Self::Config) -> BoxFuture<'_, Result<Box<dyn Gauge>, QueueError>>;
+
+    fn storing(_config: &Self::Config) -> Storing {
+        Storing::KEEPS_ALL
+    }
 
     /// Unless a backend says otherwise, each file that its client has open is a connection.
     fn connections(config: &Self::Config) -> ConnectionsOf {
@@ -234,6 +244,7 @@ pub struct GaugedServer {
     queue: QueueConfig,
     gauge: Box<dyn Gauge>,
     connections: ConnectionsOf,
+    storing: Storing,
 }
 
 impl fmt::Debug for GaugedServer {
@@ -242,22 +253,15 @@ impl fmt::Debug for GaugedServer {
     }
 }
 
-/// Which servers get a gauge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gauged {
-    All,
-    /// Only those that show how much is in use.
-    ShowingUse,
-}
-
 macro_rules! gauges {
     ($($(#[cfg($gate:meta)])? $variant:ident($client:ty)),+ $(,)?) => {
         #[allow(unused_variables, reason = "a build may have no backend with a server")]
-        async fn open_part(part: &QueueConfig, which: Gauged) -> Result<Option<GaugedServer>, QueueError> {
+        async fn open_part(part: &QueueConfig) -> Result<Option<GaugedServer>, QueueError> {
             match part {
-                $($(#[cfg($gate)])? QueueConfig::$variant(config) if which == Gauged::All || <$client>::SHOWS_USE => {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => {
                     let gauge = <$client>::gauge(config).await?;
-                    Ok(Some(GaugedServer { queue: part.clone(), gauge, connections: <$client>::connections(config) }))
+                    let connections = <$client>::connections(config);
+                    Ok(Some(GaugedServer { queue: part.clone(), gauge, connections, storing: <$client>::storing(config) }))
                 })+
                 _ => Ok(None),
             }
@@ -268,15 +272,11 @@ macro_rules! gauges {
 with_clients!(gauges);
 
 /// Opens a gauge on the server of each part of `queue` that is of one of these `backends`.
-pub async fn open(
-    queue: &QueueConfig,
-    backends: &[String],
-    which: Gauged,
-) -> Result<Vec<GaugedServer>, QueueError> {
+pub async fn open(queue: &QueueConfig, backends: &[String]) -> Result<Vec<GaugedServer>, QueueError> {
     let mut servers = Vec::new();
     for part in parts(queue) {
         if backends.iter().any(|backend| backend == part.backend()) {
-            servers.extend(open_part(part, which).await?);
+            servers.extend(open_part(part).await?);
         }
     }
     Ok(servers)
@@ -304,7 +304,29 @@ impl GaugedServer {
             hazards.extend(limit.hazard(self.need(limit, demand)));
             hazards.extend(limit.hazard_of_reserving(reserved));
         }
+        if let Some(budget) = self.budget(reading, demand) {
+            let need = if budget.frees_consumed() { demand.backlog_bytes } else { demand.run_bytes };
+            hazards.extend(budget.hazard(need));
+        }
         hazards
+    }
+
+    /// Whether a `reading` tells how much more the server can hold.
+    pub fn shows_room(&self, reading: &Reading) -> bool {
+        let of_messages =
+            if self.queue.abilities().stores_in_memory { Resource::Memory } else { Resource::Storage };
+        reading.limits.iter().any(|limit| limit.resource == of_messages && limit.used.is_some())
+    }
+
+    /// `None` if the server shows its room, and the user has stated none.
+    pub fn budget(&self, reading: &Reading, demand: &Demand) -> Option<Budget> {
+        if self.shows_room(reading) && demand.room.stated.is_none() {
+            return None;
+        }
+        let mut storing = self.storing;
+        // A queue that the user named may have readers of others.
+        storing.frees_consumed &= !demand.is_consumed_by_others && is_named_after(&self.queue, RUN_PREFIX);
+        Some(Budget::new(self.backend(), demand.room, storing).for_groups(demand.groups))
     }
 
     /// How much of `limit` the load is certain to take.

@@ -263,18 +263,7 @@ async fn memory(
     };
     let limit = limit.map_or("unknown", String::as_str);
     let has = format!("`maxmemory {limit}`, `maxmemory-policy {policy}`");
-    // `INFO` has a line for each database with keys.
-    let is_database =
-        |name: &String| name.strip_prefix("db").is_some_and(|number| number.parse::<u32>().is_ok());
-    let may_have_keys = !info.contains_key("used_memory") || info.keys().any(is_database);
-    match policy.as_str() {
-        _ if limit == "0" || !may_have_keys => {}
-        // The rule for limits keeps the load from filling it.
-        "noeviction" => {}
-        _ => findings
-            .hazards
-            .push(format!("with {has}, the load can make the server evict the keys of others")),
-    }
+    // No policy evicts a key below `maxmemory`, and the rule for limits keeps the load there.
     if limit != "0" && policy.starts_with("allkeys") {
         findings.drops(has.clone());
     }

@@ -20,6 +20,7 @@ use crate::kafka::stats::ClientStatus;
 use crate::kafka::{BACKEND, Kafka, KafkaConfig, blocking};
 use crate::{Durability, QueueError};
 
+mod free_disk;
 mod limits;
 
 type Settings = BTreeMap<String, String>;

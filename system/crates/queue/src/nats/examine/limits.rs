@@ -14,9 +14,10 @@ use tokio::time::timeout;
 use super::context;
 use crate::QueueError;
 use crate::guest::RUN_PREFIX;
+use crate::guest::budget::Storing;
 use crate::guest::limits::{Gauge, Limit, Limited, Reading, Resource};
 use crate::nats::connect::failed;
-use crate::nats::{Nats, NatsConfig, NatsStorage};
+use crate::nats::{Nats, NatsConfig, NatsRetention, NatsStorage};
 
 /// The servers of a cluster tell each other every 1.5 s what an account uses.
 const CLUSTER_LAG: Duration = Duration::from_secs(2);
@@ -65,6 +66,10 @@ struct Server {
 impl Limited for Nats {
     fn gauge(config: &NatsConfig) -> BoxFuture<'_, Result<Box<dyn Gauge>, QueueError>> {
         Box::pin(open(config))
+    }
+
+    fn storing(config: &NatsConfig) -> Storing {
+        Storing { frees_consumed: config.retention != NatsRetention::Limits, ..Storing::KEEPS_ALL }
     }
 }
 
@@ -143,30 +148,6 @@ impl Server {
         Some(!CANNOT_RESERVE.contains(&answer["error"]["err_code"].as_u64()?))
     }
 
-    fn add_account(&self, account: &Value, limits: &mut Vec<Limit>) {
-        let Kind { resource, field, of_account, of_server } = self.kind;
-        // An account may have limits for each number of replicas. Otherwise every replica counts against its one limit.
-        let replicas = self.config.replicas.max(1);
-        let (tier, copies) = match account["tiers"].get(format!("R{replicas}")) {
-            Some(tier) => (tier, 1),
-            None => (account, replicas as u64),
-        };
-        let own = limit_at(&tier["limits"][format!("max_{field}")]);
-        if let Some(most) = own {
-            limits.push(Limit { copies, ..Limit::new(resource, of_account, most, tier[field].as_u64()) });
-        }
-        // A reservation also fails at the account's limit, and then says nothing of the server's.
-        if let Some(most) = self.reservable
-            && own.is_none_or(|own| most < own - own / 50)
-        {
-            limits.push(Limit::new(resource, of_server, most, account[field].as_u64()));
-        }
-        if let Some(most) = limit_at(&tier["limits"]["max_streams"]) {
-            let used = tier["streams"].as_u64();
-            limits.push(Limit::new(Resource::Streams, "the account's `max_streams`", most, used));
-        }
-    }
-
     fn add_server(&self, page: &Value, limits: &mut Vec<Limit>) {
         let Kind { resource, field, of_server, .. } = self.kind;
         let jetstream = &page["jetstream"];
@@ -203,6 +184,38 @@ impl Server {
     }
 }
 
+/// Adds the limits of an `account` for streams with so many `replicas`.
+fn add_account(
+    account: &Value,
+    kind: &Kind,
+    replicas: u64,
+    reservable: Option<u64>,
+    limits: &mut Vec<Limit>,
+) {
+    let Kind { resource, field, of_account, of_server } = *kind;
+    let of_replicas = account["tiers"].get(format!("R{replicas}"));
+    let tier = of_replicas.unwrap_or(account);
+    let own = limit_at(&tier["limits"][format!("max_{field}")]);
+    if let Some(most) = own {
+        // The use is that of all replicas. So is an account's one limit, but that of a tier is for each replica.
+        let used = tier[field].as_u64();
+        limits.push(match of_replicas {
+            Some(_) => Limit::new(resource, of_account, most, used.map(|used| used / replicas)),
+            None => Limit { copies: replicas, ..Limit::new(resource, of_account, most, used) },
+        });
+    }
+    // A reservation also fails at the account's limit, and then says nothing of the server's.
+    if let Some(most) = reservable
+        && own.is_none_or(|own| most < own - own / 50)
+    {
+        limits.push(Limit::new(resource, of_server, most, account[field].as_u64()));
+    }
+    if let Some(most) = limit_at(&tier["limits"]["max_streams"]) {
+        let used = tier["streams"].as_u64();
+        limits.push(Limit::new(Resource::Streams, "the account's `max_streams`", most, used));
+    }
+}
+
 #[expect(clippy::cast_possible_truncation, reason = "the exponent is at most 50")]
 fn power_of_two(exponent: f64) -> u64 {
     exponent.exp2() as u64
@@ -222,7 +235,8 @@ impl Gauge for Server {
                 if let Some(reason) = account["error"]["description"].as_str() {
                     return Err(failed(format!("asking for the account's limits: {reason}")));
                 }
-                self.add_account(&account, &mut reading.limits);
+                let replicas = self.config.replicas.max(1) as u64;
+                add_account(&account, &self.kind, replicas, self.reservable, &mut reading.limits);
                 if self.shares_stream {
                     self.add_stream(&account, &mut reading.limits).await?;
                 } else {
@@ -250,5 +264,22 @@ impl Gauge for Server {
 
     fn lag(&self) -> Duration {
         if self.is_clustered { CLUSTER_LAG } else { Duration::ZERO }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replicas_of_a_tier_share_no_limit_and_those_of_a_plain_account_do() {
+        let figures = json!({ "storage": 900, "limits": { "max_storage": 2_000 } });
+        let bytes_that_fit = |account: &Value| {
+            let mut limits = Vec::new();
+            add_account(account, &FILE, 3, None, &mut limits);
+            limits[0].room() / limits[0].copies
+        };
+        assert_eq!(bytes_that_fit(&json!({ "tiers": { "R3": figures } })), 1_200);
+        assert_eq!(bytes_that_fit(&figures), 200);
     }
 }

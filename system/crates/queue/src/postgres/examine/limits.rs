@@ -2,6 +2,7 @@
 
 use futures_util::future::BoxFuture;
 
+use crate::guest::budget::Storing;
 use crate::guest::limits::{ConnectionsOf, Gauge, Limit, Limited, Reading, Resource};
 use crate::postgres::control::Control;
 use crate::postgres::variant::Variant;
@@ -36,6 +37,11 @@ impl Limited for Postgres {
         Box::pin(std::future::ready(Ok(server)))
     }
 
+    /// A row is in its table until a vacuum, in the write-ahead log, and perhaps there again when its page next changes.
+    fn storing(_: &PostgresConfig) -> Storing {
+        Storing { copies: 3, frees_consumed: false, is_for_each_group: true }
+    }
+
     fn connections(config: &PostgresConfig) -> ConnectionsOf {
         let pool = match Variant::read(config) {
             Ok(variant) if variant.client == ClientKind::Stock => variant.pool_size as u64,
@@ -50,7 +56,6 @@ impl Gauge for Server {
     fn read(&self) -> BoxFuture<'_, Result<Reading, QueueError>> {
         Box::pin(async move {
             let mut reading = Reading::default();
-            reading.unread.push("the free disk cannot be read");
             let Ok(fields) = self.control.try_query(&self.config, QUERY).await? else {
                 reading.unread.push("`max_connections` cannot be read");
                 return Ok(reading);

@@ -8,6 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::QueueError;
+use crate::guest::budget::Storing;
 use crate::guest::limits::{Gauge, Limit, Limited, Reading, Resource};
 use crate::rabbitmq::address::Route;
 use crate::rabbitmq::config::setting;
@@ -29,6 +30,11 @@ struct Cluster {
 impl Limited for Rabbitmq {
     fn gauge(config: &RabbitmqConfig) -> BoxFuture<'_, Result<Box<dyn Gauge>, QueueError>> {
         Box::pin(open(config))
+    }
+
+    /// A quorum queue has a message in its log, and then in a segment.
+    fn storing(_: &RabbitmqConfig) -> Storing {
+        Storing { copies: 2, frees_consumed: true, is_for_each_group: true }
     }
 }
 

@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 
 use super::primaries;
 use crate::QueueError;
+use crate::guest::budget::Storing;
 use crate::guest::limits::{Gauge, Limit, Limited, Reading, Resource};
 use crate::redis::connection::beside;
 use crate::redis::control::Control;
@@ -25,6 +26,10 @@ struct Node {
 impl Limited for Redis {
     fn gauge(config: &RedisConfig) -> BoxFuture<'_, Result<Box<dyn Gauge>, QueueError>> {
         Box::pin(open(Arc::new(config.clone())))
+    }
+
+    fn storing(config: &RedisConfig) -> Storing {
+        Storing { frees_consumed: config.trim, ..Storing::KEEPS_ALL }
     }
 }
 
