@@ -1,6 +1,6 @@
 //! The rule for a server whose room we cannot see: we count what a run sends to it, and keep that within a *budget*.
 //!
-//! The budget is [`UNASKED_BYTES`], or [`FILL_PERCENT`] of the room that the user states with `--room`.
+//! The budget is 100 MB, or [`FILL_PERCENT`] of the room that the user states with `--room`.
 
 use serde::{Deserialize, Serialize};
 
