@@ -95,7 +95,8 @@ impl Bench {
         std::fs::write(&file, profile)?;
         let out = self.scratch.join("runs");
         let mut run = Command::new(sibling_program("queuebench")?);
-        run.arg("run").arg(format!("--at={system}={}", self.address));
+        // The server is this benchmark's own, so nothing bounds what a trial may store on it.
+        run.args(["run", "--allow-harm"]).arg(format!("--at={system}={}", self.address));
         output_of(run.arg(&file).arg("--out").arg(&out))?;
         let trial = trial(&out)?;
         std::fs::remove_dir_all(&out)?;
