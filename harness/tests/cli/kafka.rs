@@ -50,7 +50,8 @@ fn long_check_a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
     for subject in &run.subjects {
         assert_eq!(subject.trials[0].delivery.lost > 0, subject.name == "alone", "{}", subject.name);
     }
-    assert!(page.contains("lost, as allowed") && !page.contains("consumers of alone fell behind"));
+    assert!(page.contains("lost, as allowed"));
+    assert!(!page.contains("consumers of alone fell behind"));
 }
 
 #[test]

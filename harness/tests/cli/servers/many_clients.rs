@@ -17,7 +17,12 @@ const TOPICS: u64 = 200;
 
 fn get(address: &str, path: &str) -> Value {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n");
-    serde_json::from_str(exchange(address, &request).split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    // A busy RabbitMQ answers some requests without a body.
+    block_until("the server answers with JSON", || {
+        let reply = exchange(address, &request);
+        let body = reply.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+        serde_json::from_str::<Value>(body).map_err(|_| reply)
+    })
 }
 
 /// Loads each topic with two producers and three consumers, until the server `counts` the `wanted` queues and connections.

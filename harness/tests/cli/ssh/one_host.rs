@@ -110,8 +110,12 @@ fn a_run_without_its_runner_is_stopped_and_fetched_from_another_folder() {
 
 fn signal_family(runner: u32, children: &[u32], way: Signal) {
     signal(runner, way);
+    signal_children(children, way);
+}
+
+fn signal_children(children: &[u32], way: Signal) {
     for child in children {
-        // It may be gone: the kernel hangs up on a stopped child when the runner ends.
+        // It may be gone: some children are brief, and the kernel hangs up on a stopped one when the runner ends.
         let _ = kill_process(Pid::from_raw(child.cast_signed()).expect("not zero"), way);
     }
 }
@@ -222,7 +226,7 @@ fn long_check_a_run_survives_a_host_that_closes_the_stream_and_refuses_for_a_whi
     let run = hosts.begin_on_one(&super::compare(&nats));
     block_until("the load begins", || nats.streams().have_load());
     hosts.set_program("exit 255");
-    children_of(run.id()).into_iter().for_each(|child| signal(child, Signal::KILL));
+    signal_children(&children_of(run.id()), Signal::KILL);
     std::thread::sleep(std::time::Duration::from_secs(8));
     hosts.set_program("exec AGENT");
     assert_fails(&finish(run), 0, "reached host a again");
